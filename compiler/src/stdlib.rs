@@ -34,10 +34,12 @@ macro_rules! modules {
 modules! {
     "aws",
     "docker",
+    "etcd",
     "plain",
     "sim",
     "stateful",
     "swarm",
+    "zookeeper",
 }
 
 /// Returns the module with this path.

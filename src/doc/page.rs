@@ -267,6 +267,13 @@ mod tests {
     }
 
     #[test]
+    fn scripts_keep_their_lines() {
+        let constant = "let run = sh\"\"\"\n  f() {\n    true\n  }\n\"\"\"";
+        let module = Module::of("a.kit", &kit_lang::parse(constant).file());
+        assert_eq!(module.entries[0].signature, constant);
+    }
+
+    #[test]
     fn all_of_the_standard_library_is_described() {
         for module in kit_compiler::stdlib::MODULES {
             let described = Module::of(module.path, &kit_lang::parse(module.text).file());

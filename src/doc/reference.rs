@@ -225,9 +225,12 @@ fn unquoted(text: &str) -> String {
     inner.replace("\\\"", "\"")
 }
 
-/// Formats a value for a signature. The fields of a record are left out.
+/// Formats a value for a signature. Scripts keep their lines; the fields of a record are left out.
 fn short(value: Option<ast::Expr>) -> String {
     let Some(value) = value else { return String::new() };
+    if let ast::Expr::Script(script) = value {
+        return format!(" = {}", script.syntax().text());
+    }
     let text = text(&value);
     match text.split_once('{') {
         Some((before, _)) if !before.trim().is_empty() => format!(" = {} {{ … }}", before.trim()),
