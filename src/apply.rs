@@ -124,7 +124,13 @@ impl Apply {
         }
         match &self.replica {
             Some(member) => self.be_replica(&served.graph, &revision, member, listener),
-            None => self.converge(&served, &revision, listener, console),
+            None => {
+                let exit = self.converge(&served, &revision, listener, console)?;
+                if matches!(self.format, Format::Human) {
+                    plan::write_outputs(&served.graph.outputs, console)?;
+                }
+                Ok(exit)
+            }
         }
     }
 

@@ -3,9 +3,11 @@
 use std::io::Write as _;
 
 use clap::Args;
+use kit_graph::{Properties, Value};
 use kit_lang::Code;
 use kit_runtime::{ChangeKind, ChangedValue, DryRun, PlannedChange, Revision};
 use serde::Serialize;
+use similar::{ChangeTag, TextDiff};
 
 use crate::cluster::{Place, block_on};
 use crate::committed::{Keep, ParameterSource, ValueFrom};
@@ -222,7 +224,7 @@ fn given(parameter: &ParameterSource) -> String {
     format!("{:<16} {cut:<16} {from}", printable_line(&parameter.name))
 }
 
-/// A value that is another, on one line.
+/// A changed value on one line, or the changed lines of a script.
 pub(crate) fn changed(value: &ChangedValue) -> String {
     let address = printable_line(&value.address);
     if value.before == value.after {
@@ -231,11 +233,42 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
     let not_given = value.not_given.as_ref().map_or_else(String::new, |name| {
         format!(" (parameter {} was given before and is not now)", printable_line(name))
     });
+    if let (Some(Value::Script(before)), Some(Value::Script(after))) = (&value.before, &value.after)
+        && before.variables == after.variables
+    {
+        let diff = TextDiff::from_lines(&before.text, &after.text);
+        let changes = diff.iter_all_changes().filter(|change| change.tag() != ChangeTag::Equal);
+        let lines =
+            changes.map(|change| format!("\n      {} {}", change.tag(), printable_line(change.value().trim_end())));
+        return format!("{address}:{}", lines.collect::<String>());
+    }
     format!("{address:<16} {} -> {}{not_given}", json(&value.before), json(&value.after))
 }
 
+/// Prints the outputs that are known without the provider.
+pub(crate) fn write_outputs(outputs: &Properties, console: &mut Console) -> Result<(), Failure> {
+    let is_known = |value: &Value| {
+        let mut refers = false;
+        value.each_ref(&mut |_| refers = true);
+        !refers
+    };
+    let known: Vec<(&String, &Value)> = outputs.iter().filter(|(_, value)| is_known(value)).collect();
+    if known.is_empty() {
+        return Ok(());
+    }
+    writeln!(console.out(), "Outputs:")?;
+    for (name, value) in known.iter().take(MAX_LINES) {
+        let text = match value {
+            Value::String(text) => text.clone(),
+            value => serde_json::to_string(value).unwrap_or_default(),
+        };
+        writeln!(console.out(), "  {:<16} {}", printable_line(name), printable_line(&text))?;
+    }
+    more(console.out(), known.len())
+}
+
 /// A value as JSON, or `none`.
-fn json(value: &Option<kit_graph::Value>) -> String {
+fn json(value: &Option<Value>) -> String {
     let text = value.as_ref().map(|value| serde_json::to_string(value).unwrap_or_default());
     printable_line(&text.unwrap_or_else(|| "none".to_owned())).into_owned()
 }
