@@ -207,6 +207,9 @@ pub struct StoppedUpdate {
     pub revision: RevisionId,
     /// Member that failed.
     pub because: Address,
+    /// Its failure.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub why: String,
 }
 
 /// Operation of one address, in `operations` or in a batch.

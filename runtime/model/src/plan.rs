@@ -183,6 +183,8 @@ pub enum Condition {
     #[serde(rename = "roll-stopped")]
     UpdateStopped {
         because: Address,
+        #[serde(default)]
+        why: String,
     },
     Backoff {
         why: String,
@@ -296,7 +298,7 @@ impl Condition {
             }
             Self::NewNode { .. } => format!("kitc resume --rejoin{address}"),
             Self::PausedAfterFailures { .. } => format!("kitc resume{address}"),
-            Self::UpdateStopped { because } => format!("kitc resume {because}"),
+            Self::UpdateStopped { because, .. } => format!("kitc resume {because}"),
             Self::RecoveryFailed { .. } => "kitc recover".to_owned(),
             Self::NeedsOutage | Self::OperatorTerminates { .. } => "kitc apply FILE --allow-outage".to_owned(),
             Self::PairingChanged { .. } => "kitc rollback".to_owned(),
@@ -451,7 +453,7 @@ impl fmt::Display for Condition {
             Self::ServiceDown { why, grace_left_ms: Some(left_ms) } => {
                 write!(f, "service is not healthy: {why}; repair starts in {}", after(left_ms))
             }
-            Self::ServiceDown { why, grace_left_ms: None } => write!(f, "service is starting: {why}"),
+            Self::ServiceDown { why, grace_left_ms: None } => write!(f, "service is not healthy yet: {why}"),
             Self::ServiceNotStarted { why } => write!(f, "service of this new member does not become healthy: {why}"),
             Self::LeavingService { by: Some(by) } => write!(f, "leaving the service: {by} removes it"),
             Self::LeavingService { by: None } => {
@@ -461,7 +463,7 @@ impl fmt::Display for Condition {
                 write!(f, "a new Swarm leader was elected; nodes are checked in {}", after(left_ms))
             }
             Self::Rebooting { left_ms } => {
-                write!(f, "machine was rebooted; it is replaced if its node is not back in {}", after(left_ms))
+                write!(f, "machine was rebooted; it is replaced if it is not healthy in {}", after(left_ms))
             }
             Self::Stabilizing { left_ms } => write!(f, "ready, stabilizing, {} left", after(left_ms)),
             Self::OutcomeUnknown { what, left_ms } => {
@@ -492,7 +494,13 @@ impl fmt::Display for Condition {
                 f,
                 "{made} replacement machines failed while the Swarm has no leader, and no more are created; last error: {last}"
             ),
-            Self::UpdateStopped { because } => write!(f, "update stopped because {because} failed"),
+            Self::UpdateStopped { because, why } if why.is_empty() => {
+                write!(f, "update stopped because {because} failed")
+            }
+            Self::UpdateStopped { because, why } => write!(
+                f,
+                "update stopped because {because} failed: {why}; correct the file and apply it, or try the same again"
+            ),
             Self::Backoff { why, left_ms } => write!(f, "{why}; retry in {}", after(left_ms)),
             Self::NeedsOutage => write!(f, "the only manager must be replaced, which stops the Swarm for some minutes"),
             Self::OperatorTerminates { machine } => write!(f, "machine {machine} of the only manager must be replaced"),

@@ -459,13 +459,10 @@ fn group_of(
     // A changed service restarts one member after another, each on a new machine.
     let content_of = |machine: &Instance, address: &str| {
         let content = content_of(machine, fingerprints, address)?;
-        Ok(match service.as_deref().and_then(|service| Some((service, service.scripts.0.get("run")?))) {
-            Some((service, run)) => {
-                let run = serde_json::to_vec(run).map_err(|wrong| error(wrong.to_string()))?;
-                ContentHash::of(&[content.as_str().as_bytes(), service.data.as_bytes(), &run])
-            }
-            None => content,
-        })
+        let Some(service) = &service else { return Ok(content) };
+        let scripts = ["run", "health"].map(|name| service.scripts.get(name));
+        let scripts = serde_json::to_vec(&scripts).map_err(|wrong| error(wrong.to_string()))?;
+        Ok(ContentHash::of(&[content.as_str().as_bytes(), service.data.as_bytes(), &scripts]))
     };
     let shared_content = content_of(&shared, &group.name)?;
     for member in group.members() {

@@ -119,7 +119,7 @@ impl fmt::Display for ChangeRefused {
                 write!(f, "{what} is \"{committed}\" in the committed revision and \"{new}\" in this one")
             }
             Self::Pairing { member, what } => {
-                write!(f, "this would change {what} of {member}; a member keeps its IP address and volume for life")
+                write!(f, "{member}: {what} cannot change, because a member keeps its IP address and volume for life")
             }
             Self::IpCrossed { member, owner, ip } => {
                 write!(f, "{member} cannot get {ip}: it belongs to {owner} in the committed revision")

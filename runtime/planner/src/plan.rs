@@ -22,7 +22,8 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec, Inventory,
-    Machine, MachineState, MemberSpec, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step, SwarmView,
+    Machine, MachineState, MemberSpec, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step,
+    StoppedUpdate, SwarmView,
 };
 
 use crate::change::restarted;
@@ -372,8 +373,12 @@ impl<'s> Planner<'s> {
     }
 
     fn report(&mut self, address: &Address, result: StepResult) {
-        if let Err(condition) = result {
-            self.wait(Some(address), condition);
+        let Err(condition) = result else { return };
+        let hides_failure = matches!(condition, Condition::Rebooting { .. } | Condition::MassFailure { .. });
+        self.wait(Some(address), condition);
+        let service = self.input.observed.member(address).service.filter(|_| hides_failure);
+        if let Some(why) = service.and_then(|service| service.failure.clone()) {
+            self.wait(Some(address), Condition::ServiceDown { why, grace_left_ms: None });
         }
     }
 
@@ -450,9 +455,9 @@ impl<'s> Planner<'s> {
         if self.stopped_update(group).is_some() || (is_updating && was_former) { last_good } else { current }
     }
 
-    /// The failed member that stopped the update of `group` to this revision.
-    fn stopped_update(&self, group: &GroupSpec) -> Option<&'s Address> {
+    /// The failure that stopped the update of `group` to this revision.
+    fn stopped_update(&self, group: &GroupSpec) -> Option<&'s StoppedUpdate> {
         let stopped = self.input.state.stopped_updates.get(&group.name)?;
-        (stopped.revision == self.input.state.revision).then_some(&stopped.because)
+        (stopped.revision == self.input.state.revision).then_some(stopped)
     }
 }

@@ -166,7 +166,8 @@ impl StateUpdate {
 
     /// Stops the rolling update of `group`, because `address` failed.
     pub(crate) fn stop_update(&mut self, group: &str, address: &Address) {
-        let stopped = StoppedUpdate { revision: self.state.revision.clone(), because: address.clone() };
+        let why = self.state.failures.get(address).map(|failures| failures.last.clone()).unwrap_or_default();
+        let stopped = StoppedUpdate { revision: self.state.revision.clone(), because: address.clone(), why };
         self.state.stopped_updates.entry(group.to_owned()).or_insert(stopped);
     }
 

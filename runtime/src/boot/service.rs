@@ -23,7 +23,7 @@ use crate::codes;
 use crate::error::OperatorError;
 use crate::event_log::{EventRecord, EventSink};
 use crate::mounts::is_mounted;
-use crate::services::{Kept, Service, Told, Until};
+use crate::services::{ErrorOutput, Kept, Service, Told, Until};
 
 /// Name of the service with `kitc boot --service`.
 pub(super) const SERVICE: &str = "kit-service";
@@ -70,7 +70,7 @@ struct Progress {
     joins: bool,
     /// True once `promote` succeeded.
     promoted: bool,
-    /// Generation of the machine on which the service was healthy. It keeps its script `run`: another one may be wrong, and comes with a new machine.
+    /// Generation of the machine on which the service was healthy. It keeps its scripts `run` and `health`: other ones may be wrong, and come with a new machine.
     healthy_on: Option<Generation>,
 }
 
@@ -96,7 +96,7 @@ impl Member<'_> {
         atomic_file::replace(&self.directory.join(ENVIRONMENT), environment.as_bytes())?;
         for name in ServiceScripts::NAMES {
             let Some(script) = orders.scripts.get(name) else { continue };
-            if name == "run" && progress.healthy_on == Some(self.document.generation) {
+            if matches!(name, "run" | "health") && progress.healthy_on == Some(self.document.generation) {
                 continue;
             }
             let rendered = script.render("", &Secrets::default()).map_err(|why| io::Error::other(why.to_string()))?;
@@ -136,13 +136,19 @@ impl Member<'_> {
         let Some(line) = self.command(orders, name) else { return Ok(()) };
         let mut command = Command::new(&line[0]);
         command.args(&line[1..]).envs(variables.iter().map(|(name, value)| (name, value)));
-        command.stdin(Stdio::null()).kill_on_drop(true);
+        command.stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+        let mut child = command.spawn().map_err(|error| format!("cannot run the script `{name}`: {error}"))?;
+        let errors = child.stderr.take().map(ErrorOutput::copy);
         let limit = if name == "health" { HEALTH_TIMEOUT } else { SCRIPT_TIMEOUT };
-        match timeout(limit, command.status()).await {
-            Ok(Ok(status)) if status.success() => Ok(()),
-            Ok(Ok(status)) => Err(format!("the script `{name}` failed: {status}")),
-            Ok(Err(error)) => Err(format!("cannot run the script `{name}`: {error}")),
-            Err(_) => Err(format!("the script `{name}` did not end within {} s", limit.as_secs())),
+        let why = match timeout(limit, child.wait()).await {
+            Ok(Ok(status)) if status.success() => return Ok(()),
+            Ok(Ok(status)) => format!("the script `{name}` failed: {status}"),
+            Ok(Err(error)) => format!("cannot wait for the script `{name}`: {error}"),
+            Err(_) => format!("the script `{name}` did not end within {} s", limit.as_secs()),
+        };
+        match errors {
+            Some(errors) => Err(errors.explain(why).await),
+            None => Err(why),
         }
     }
 }
@@ -342,7 +348,7 @@ impl Member<'_> {
             *running = Some(Kept::start("service", line, Until::Stopped, ends.told(self.document)));
         }
         if progress.joins && !progress.promoted {
-            self.run(&progress.orders, "promote", &[]).await.map_err(|why| format!("joining the service: {why}"))?;
+            self.run(&progress.orders, "promote", &[]).await.map_err(|why| format!("joining the service; {why}"))?;
             let next = Progress { promoted: true, ..progress.clone() };
             save(&next)?;
             *progress = next;

@@ -1,6 +1,7 @@
 //! Services of this machine: Docker and the controller. Systemd runs them, or `kitc` itself if it is the first process of the machine.
 
 mod as_privileged;
+mod output;
 mod processes;
 mod restarting;
 mod supervised;
@@ -17,6 +18,7 @@ use kit_swarm::EngineService;
 
 pub use supervisor::{Supervision, supervise};
 
+pub(crate) use output::ErrorOutput;
 pub(crate) use restarting::{Kept, Told, Until};
 use supervised::Supervised;
 use systemctl::Systemctl;

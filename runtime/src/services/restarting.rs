@@ -11,6 +11,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::output::ErrorOutput;
 use super::processes;
 use crate::clock::{Clock as _, SystemClock};
 use crate::event_log::{EventRecord, EventSink, report};
@@ -81,17 +82,25 @@ async fn keep(name: String, command: Vec<String>, until: Until, told: Told, mut 
         let begun = Instant::now();
         let mut ended = match processes::end_all(&name, END_PATIENCE).await.and_then(|()| spawn(&name, &command)) {
             Err(why) => why,
-            Ok(mut child) => tokio::select! {
-                status = child.wait() => match status {
+            Ok(mut child) => {
+                let errors = child.stderr.take().map(ErrorOutput::copy);
+                let status = tokio::select! {
+                    status = child.wait() => status,
+                    _ = &mut stopped => {
+                        end(child).await;
+                        break;
+                    }
+                };
+                let why = match status {
                     Ok(status) if status.success() && until == Until::Succeeded => return,
                     Ok(status) => status.to_string(),
                     Err(error) => error.to_string(),
-                },
-                _ = &mut stopped => {
-                    end(child).await;
-                    break;
+                };
+                match errors {
+                    Some(errors) => errors.explain(why).await,
+                    None => why,
                 }
-            },
+            }
         };
         if begun.elapsed() >= RAN_WELL {
             pause = FIRST_PAUSE;
@@ -114,7 +123,7 @@ fn spawn(name: &str, command: &[String]) -> Result<Child, String> {
     let mut made = Command::new(program);
     // Its output goes to that of this process.
     let (mark, value) = processes::mark(name);
-    made.args(arguments).env(mark, value).stdin(Stdio::null()).kill_on_drop(true);
+    made.args(arguments).env(mark, value).stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
     made.spawn().map_err(|error| format!("cannot run `{program}`: {error}"))
 }
 

@@ -53,7 +53,9 @@ impl<'s> Planner<'s> {
     /// Revision for the new machine of an update. While the update to the committed one is stopped, only an order replaces machines.
     pub(super) fn update_revision(&self, it: &MemberContext<'s>) -> StepResult<&'s RevisionId> {
         match self.stopped_update(it.group) {
-            Some(because) if !self.is_ordered(it) => Err(Condition::UpdateStopped { because: because.clone() }),
+            Some(stopped) if !self.is_ordered(it) => {
+                Err(Condition::UpdateStopped { because: stopped.because.clone(), why: stopped.why.clone() })
+            }
             Some(_) => Ok(self.repair_revision(it.group, &it.address, None)),
             None => Ok(&self.input.spec.revision),
         }

@@ -360,7 +360,10 @@ impl<'s> Planner<'s> {
             // A new leader may only miss the reports.
             None if it.group.role == Role::Stateful && !has_reported => Err(service_starts(it, machine)),
             Some(operation) => {
-                let why = format!("the node of machine {} did not join", machine.id);
+                let why = match it.observed.service_on(machine).and_then(|service| service.failure.as_ref()) {
+                    Some(why) => format!("its service did not become healthy: {why}"),
+                    None => format!("the node of machine {} did not join", machine.id),
+                };
                 self.count_failure(it, operation, &why, Some(machine))
             }
             None => self.reboot(it, machine, has_reported),

@@ -384,7 +384,8 @@ impl TestCluster {
                 self.state.failures.insert(address(1), Failures { count, last: "it did not join".to_owned() });
             }
             "stopped" => {
-                let stopped = StoppedUpdate { revision: self.state.revision.clone(), because: address(2) };
+                let stopped =
+                    StoppedUpdate { revision: self.state.revision.clone(), because: address(2), why: String::new() };
                 self.state.stopped_updates.insert(words[1].to_owned(), stopped);
             }
             "approve" => {

@@ -304,7 +304,7 @@ impl Simulation {
                 }
                 Condition::NeedsOutage => Some(Resumed { outage: true, ..again }),
                 Condition::PausedAfterFailures { .. } if is_over => Some(again),
-                Condition::UpdateStopped { because } if is_over => {
+                Condition::UpdateStopped { because, .. } if is_over => {
                     Some(Resumed { address: Some(because.clone()), ..Resumed::default() })
                 }
                 Condition::Paused { .. } if is_over => Some(Resumed::default()),
