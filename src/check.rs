@@ -152,8 +152,9 @@ impl Check {
             // Data sources belong to `compile`: there is no network here.
             Step::Done(_) | Step::Need(_) => {}
             Step::Failed(found) => {
-                let missing = |one: &Diagnostic| one.code.as_str() == "KIT4001";
-                findings.diagnostics.extend(found.diagnostics.into_iter().filter(|one| !missing(one)));
+                let mut new = found.diagnostics;
+                new.retain(|one| one.code.as_str() != "KIT4001" && is_new(one, &findings.diagnostics));
+                findings.diagnostics.extend(new);
                 findings.omitted += found.omitted;
             }
         }

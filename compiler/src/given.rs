@@ -33,7 +33,8 @@ pub(crate) fn given_params(program: &Program, inputs: &Inputs, report: &mut Repo
         let Some((index, def)) = found else {
             if !matches!(input.value, ParamValue::Unparsed) && !program.may_be_in_secret(input.name) {
                 let known = params().map(|(_, def)| program.names.text(def.name));
-                if let Some(near) = report.nearest(name, known.clone())
+                if input.by != GivenBy::Variable
+                    && let Some(near) = report.nearest(name, known.clone())
                     && let Some((index, _)) = params().find(|(_, def)| program.names.text(def.name) == near)
                 {
                     // A parameter with a misspelt name is not missing.
