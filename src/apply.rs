@@ -348,6 +348,7 @@ impl Apply {
                     }
                 } else {
                     operator.remember(&head, Some(&revision.bytes)).await;
+                    operator.update_resources(&revision.spec, &revision.spec, &*shown).await?;
                 }
                 if self.allow_outage {
                     operator.carry_out_outage(&revision.spec, self.timeout, &*shown).await?;

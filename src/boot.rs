@@ -62,6 +62,10 @@ pub(crate) struct Boot {
     #[arg(long, hide = true, conflicts_with = "supervise")]
     service: bool,
 
+    /// Report rebalance recommendations of this spot instance to the managers
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    rebalance: bool,
+
     /// Output format: human or json (one object per line)
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
     format: Format,
@@ -101,6 +105,9 @@ impl Boot {
         if self.service {
             block_on(async { Ok(kit_runtime::run_service(&places, Arc::new(events), interrupt::received()).await?) })?;
             return Ok(Exit::Fine);
+        }
+        if self.rebalance {
+            match block_on(async { Ok(kit_runtime::report_rebalance(&places).await?) })? {}
         }
         if self.state {
             let state = block_on(async { Ok(kit_runtime::manager_state(&places).await?) })?;

@@ -93,6 +93,31 @@ impl Input {
         Ok((graph, asked))
     }
 
+    /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and those that the template can ask for.
+    #[cfg(feature = "aws")]
+    pub(crate) fn stack(&self, console: &mut Console) -> Result<(Graph, Vec<kit_aws::StackParameter>), Failure> {
+        let asker = || Asker::new(&self.file, &cluster::kept_by_default());
+        let Built { graph, parameters, .. } = self.built(&mut asker(), console)?;
+        let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
+        let schema: serde_json::Value = schema.unwrap_or_default();
+        let (mut asked, mut recorded) = (Vec::new(), kit_graph::Properties::new());
+        for ParameterValue { name, value, given } in parameters {
+            let compile = |text: &str| {
+                let other = Input::new(self.file.clone(), self.given.clone().with(&name, text));
+                let mut asker = asker().offline().keeping(String::new(), graph.lookups.clone());
+                Some(other.compile(&mut Findings::default(), &mut asker)?.graph)
+            };
+            let parameter =
+                kit_aws::StackParameter::of_file(&graph, &name, &value, &schema["properties"][&name], &compile);
+            let parameter = parameter.filter(|it| !asked.iter().any(|other| it.conflicts_with(other)));
+            if given.is_some() || parameter.is_some() {
+                recorded.insert(name, value);
+            }
+            asked.extend(parameter);
+        }
+        Ok((graph.with_parameters(recorded), asked))
+    }
+
     /// Returns a JSON Schema of the file's parameters. None if the file has errors.
     fn schema(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
         let root = files::load_program(&self.file, findings).filter(|_| !findings.has_errors())?;

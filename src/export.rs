@@ -33,6 +33,10 @@ struct CloudFormation {
     #[command(flatten)]
     input: Input,
 
+    /// Read the image from this SSM parameter when the stack is created, such as /aws/service/debian/release/13/latest/amd64
+    #[arg(long, value_name = "NAME")]
+    image_parameter: Option<String>,
+
     /// Write to this file instead of standard output
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -42,8 +46,7 @@ impl Export {
     /// Compiles the file and writes the template.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let Tool::Cloudformation(asked) = self.tool;
-        let graph = asked.input.graph(console)?;
-        let text = format!("{:#}\n", template(&graph)?);
+        let text = format!("{:#}\n", template(&asked, console)?);
         match &asked.output {
             Some(path) => files::write_atomically(path, text.as_bytes())?,
             None => console.out().write_all(text.as_bytes())?,
@@ -57,9 +60,11 @@ fn cannot(why: impl Into<String>) -> Failure {
 }
 
 #[cfg(feature = "aws")]
-fn template(graph: &kit_graph::Graph) -> Result<serde_json::Value, Failure> {
+fn template(asked: &CloudFormation, console: &mut Console) -> Result<serde_json::Value, Failure> {
     use kit_model::{Generation, Token};
 
+    let (graph, mut parameters) = asked.input.stack(console)?;
+    let graph = &graph;
     let kind = &graph.cluster.provider.kind;
     if kind != kit_aws::PROVIDER {
         return Err(cannot(format!(
@@ -67,6 +72,12 @@ fn template(graph: &kit_graph::Graph) -> Result<serde_json::Value, Failure> {
             graph.cluster.name
         )));
     }
+    let image = kit_aws::StackParameter::of_image(graph, asked.image_parameter.as_deref());
+    let image = image.filter(|image| !parameters.iter().any(|other| image.conflicts_with(other)));
+    if image.is_none() && asked.image_parameter.is_some() {
+        return Err(cannot("--image-parameter needs several managers, and an image that only groups' machines use"));
+    }
+    parameters.extend(image);
     let spec = kit_runtime::Revision::of(graph)?.spec;
     // A second stack from the same template fails, because its IAM role has the same name.
     let uid = kit_runtime::random_uid().map_err(|error| cannot(format!("cannot create a random ID: {error}")))?;
@@ -77,11 +88,26 @@ fn template(graph: &kit_graph::Graph) -> Result<serde_json::Value, Failure> {
     });
     let seed = seed.ok_or_else(|| cannot("the cluster has no managers: set `leader` in `cluster { … }`"))?;
     let release = kit_runtime::release();
-    let stack = kit_aws::Stack { graph, spec: &spec, uid: &uid, seed: &seed, release: release.as_ref() };
+    let has_program =
+        |seed: &kit_model::MemberSpec| seed.machine.properties.get("kitc").is_some_and(|it| it.as_map().is_some());
+    if release.is_none() && !spec.seed().is_some_and(has_program) {
+        writeln!(
+            console.err(),
+            "warning: the managers boot only if their image has kitc. Otherwise add `kitc = {{ url, sha256 }}` to their machine"
+        )?;
+    }
+    let stack = kit_aws::Stack {
+        graph,
+        spec: &spec,
+        uid: &uid,
+        seed: &seed,
+        release: release.as_ref(),
+        parameters: &parameters,
+    };
     stack.template().map_err(cannot)
 }
 
 #[cfg(not(feature = "aws"))]
-fn template(_graph: &kit_graph::Graph) -> Result<serde_json::Value, Failure> {
+fn template(_asked: &CloudFormation, _console: &mut Console) -> Result<serde_json::Value, Failure> {
     Err(cannot(kit_runtime::BUILT_WITHOUT_EC2))
 }

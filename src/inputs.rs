@@ -61,6 +61,14 @@ impl Given {
             && variables().next().is_none()
     }
 
+    /// Returns the inputs with another value for a parameter.
+    #[cfg(feature = "aws")]
+    pub(crate) fn with(mut self, name: &str, text: &str) -> Given {
+        self.set.retain(|assignment| assignment.split('=').next() != Some(name));
+        self.set.push(format!("{name}={text}"));
+        self
+    }
+
     /// True if the given parameters replace all of the committed revision.
     pub(crate) fn replaces_all(&self) -> bool {
         !self.params.is_empty()

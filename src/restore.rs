@@ -22,6 +22,7 @@ longer used. Snapshots are taken if the volume in the file has `snapshots`. All 
 Examples:
   kitc restore db.a --list            show the snapshots
   kitc restore db.a                   restore the last one
+  kitc restore db.a/data              restore the last one of its data volume
   kitc restore db.a snap-0123456789   restore this one"
 )]
 pub(crate) struct Restore {

@@ -99,6 +99,13 @@ pub(crate) fn write(
     for cause in report.connection_errors() {
         line(&format!("  {cause}"))?;
     }
+    for (address, balancer) in &report.load_balancers {
+        let (name, healthy, all) = (&balancer.dns_name, balancer.healthy(), balancer.targets.len());
+        line(&match &balancer.error {
+            Some(why) => format!("Warning: cannot read load balancer {address}: {why}"),
+            None => format!("Load balancer {address}: {name}, {healthy} of {all} targets healthy"),
+        })?;
+    }
     for warning in &report.warnings {
         line(&format!("Warning: {warning}"))?;
     }

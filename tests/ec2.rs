@@ -191,3 +191,42 @@ print(*[word for machine in tagged(machines) for word in (machine['PrivateIpAddr
     );
     assert_eq!(machines, ["172.31.16.101", given[1].as_str()]);
 }
+
+/// Returns the output of a command for this file, which needs no endpoint.
+fn offline(arguments: &[&str], file: &str) -> serde_json::Value {
+    let path = tempfile::NamedTempFile::with_suffix(".kit").expect("a file");
+    std::fs::write(&path, file).expect("written");
+    let mut kitc = Command::new(env!("CARGO_BIN_EXE_kitc"));
+    kitc.args(arguments).arg(path.path()).args(["--metadata", "tests/cli/aws-snapshot.json"]);
+    let output = kitc.env("KIT_PARAM_SSH_KEY", "ops").env("KIT_PARAM_ADMINS", "10.0.0.0/8").output().expect("it runs");
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{output:?}"))
+}
+
+#[test]
+fn stack_parameters_give_the_graph_of_the_file() {
+    let template = offline(&["export", "cloudformation"], EXAMPLE);
+    let parts = template["Resources"]["Seed"]["Properties"]["UserData"]["Fn::Base64"]["Fn::Join"][1].as_array();
+    let parts = parts.expect("parts").iter().map(|part| match part["Ref"].as_str() {
+        Some("Size") => "9",
+        Some("SshKey") => "it's \"mine\"",
+        Some("MachineType") => "m6i.large",
+        Some("Image") => "ami-0123456789abcdef0",
+        _ => part.as_str().unwrap_or_default(),
+    });
+    let script: String = parts.collect();
+    let file =
+        |name| script.split(name).nth(1).and_then(|it| it.split_once('\n')?.1.split("\nKIT").next()).expect(name);
+    let graph = kit_graph::Graph::from_bytes(file("/revision.json\" <<").as_bytes()).expect("a graph");
+    let graph = serde_json::json!(graph.with_values(file("/parameters\" <<")).expect("valid values"));
+    let compile = ["compile", "--set=size=9", "--set=ssh_key=it's \"mine\"", "--set=machine_type=m6i.large"];
+    assert_eq!(graph["groups"], offline(&compile, EXAMPLE)["groups"]);
+    assert_eq!(graph["lookups"]["param"]["size"], 9);
+}
+
+#[test]
+fn stack_offers_no_value_with_other_effects() {
+    let file = EXAMPLE.replace("25%", "if size > 6 then 10% else 25%") + "output key = ssh_key\n";
+    let parameters = &offline(&["export", "cloudformation"], &file)["Parameters"];
+    assert_eq!(parameters["Size"]["AllowedValues"], serde_json::json!(["4", "5", "6"]));
+    assert!(parameters["SshKey"].is_null());
+}

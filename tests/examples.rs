@@ -100,10 +100,14 @@ fn simulated_examples_recover_from_faults() {
     let mut simulated = 0;
     for path in examples() {
         let text = fs::read_to_string(&path).expect("an example");
+        let path = path.to_str().expect("UTF-8");
+        if path.contains("/aws-") {
+            let arguments = ["simulate", path, "--kill", "leader@60s", "--metadata", "tests/cli/aws-snapshot.json"];
+            succeeds(&[&arguments[..], &given(&text)].concat());
+        }
         if !text.contains("\nuse std/sim\n") {
             continue;
         }
-        let path = path.to_str().expect("UTF-8");
         for faults in [["--kill", "leader@60s"], ["--runs", "3"]] {
             let mut arguments = vec!["simulate", path];
             arguments.extend(faults);

@@ -213,6 +213,8 @@ async fn form(manager: &Manager) -> Graph {
         new_node: false,
         data: None,
         disk: None,
+        data_disk: None,
+        spot: false,
         entry: None,
     };
     manager.write("boot.json", &serde_json::to_string(&made).expect("JSON"));

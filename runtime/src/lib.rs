@@ -42,7 +42,7 @@ pub use backend::ClusterBackend;
 #[cfg(not(feature = "aws"))]
 pub use backends::BUILT_WITHOUT_EC2;
 pub use backends::{directory_of, find_simulated, find_site, is_simulated, make_site, serve, site_of};
-pub use boot::{BootPlaces, Booted, REPLICA_LISTENS, boot_machine, manager_state, run_service};
+pub use boot::{BootPlaces, Booted, REPLICA_LISTENS, boot_machine, manager_state, report_rebalance, run_service};
 pub use clock::{Clock, SystemClock, boot_id};
 pub use cluster_key::{keep_key, key_of, new_key};
 pub use codes::{CODES, ErrorPage, code_of};

@@ -35,6 +35,9 @@ const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 /// File with the first revision, in the directory of the boot document. Only the first manager has it.
 const REVISION: &str = "revision.json";
 
+/// File with the parameters of a CloudFormation stack, in the same directory. [`Graph::with_values`] reads it.
+const PARAMETERS: &str = "parameters";
+
 /// This machine.
 #[derive(Debug, Clone)]
 pub struct ThisMachine {
@@ -73,9 +76,17 @@ impl ThisMachine {
 
     /// Returns the first revision from the boot files, if it is `revision`.
     pub(crate) fn given_revision(&self, revision: &RevisionId) -> Option<Graph> {
-        let bytes = atomic_file::read_limited(&self.document.with_file_name(REVISION), MAX_REVISION_BYTES).ok()??;
-        Graph::from_bytes(&bytes).ok().filter(|graph| graph.hash == revision.as_str())
+        first_revision(&self.document).ok().filter(|graph| graph.hash == revision.as_str())
     }
+}
+
+/// Reads the first revision, with the parameters of a stack. `document` is the path of the boot document.
+fn first_revision(document: &Path) -> io::Result<Graph> {
+    let read = |name| atomic_file::read_limited(&document.with_file_name(name), MAX_REVISION_BYTES);
+    let graph = Graph::from_bytes(&read(REVISION)?.ok_or(io::ErrorKind::NotFound)?).map_err(io::Error::other)?;
+    let parameters = read(PARAMETERS)?.unwrap_or_default();
+    let graph = graph.with_values(&String::from_utf8_lossy(&parameters));
+    graph.map_err(|why| io::Error::other(format!("invalid parameters of the stack: {why}")))
 }
 
 /// Reads the boot document at `path`. None if it does not exist.
@@ -83,9 +94,13 @@ impl ThisMachine {
 /// # Errors
 /// If it cannot be read, or is invalid.
 pub fn boot_document_at(path: &Path) -> io::Result<Option<BootDocument>> {
-    atomic_file::read_limited(path, MAX_DOCUMENT_BYTES)?
-        .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
-        .transpose()
+    let Some(bytes) = atomic_file::read_limited(path, MAX_DOCUMENT_BYTES)? else { return Ok(None) };
+    let mut document: BootDocument = serde_json::from_slice(&bytes)?;
+    if document.seed && path.with_file_name(PARAMETERS).exists() {
+        // CloudFormation cannot compute the hash.
+        document.revision = RevisionId::new(first_revision(path)?.hash);
+    }
+    Ok(Some(document))
 }
 
 #[async_trait]
@@ -154,6 +169,8 @@ mod tests {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         };
         fs::write(&path, serde_json::to_vec(&document).unwrap()).unwrap();

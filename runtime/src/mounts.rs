@@ -11,7 +11,8 @@ const TABLE: &str = "/proc/self/mountinfo";
 /// When the kernel's mount table cannot be read.
 pub(crate) fn is_mounted(path: &Path) -> io::Result<bool> {
     let table = fs::read_to_string(TABLE).map_err(|error| io::Error::new(error.kind(), format!("{TABLE}: {error}")))?;
-    Ok(lists(&table, path))
+    // The table has neither symbolic links nor trailing slashes.
+    Ok(lists(&table, path.canonicalize().as_deref().unwrap_or(path)))
 }
 
 /// The mount point is the fifth word of a line, with some bytes in octal (proc_pid_mountinfo(5)).
@@ -23,6 +24,11 @@ fn lists(table: &str, path: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn mount_point_is_found_by_another_spelling() {
+        assert!(is_mounted(Path::new("/proc/")).unwrap());
+    }
 
     #[test]
     fn only_the_whole_path_is_a_mount_point() {

@@ -3,6 +3,7 @@
 //! A [`Graph`] is pure data: literals, references to runtime fields, concatenations, names of secrets, and scripts. The
 //! runtime needs no evaluator. The same input gives the same bytes on every machine.
 
+mod binding;
 mod canonical;
 pub mod draw;
 mod error;
@@ -17,6 +18,7 @@ mod value;
 /// JSON Schema of the graph format.
 pub const SCHEMA: &str = include_str!("../graph.schema.json");
 
+pub use binding::Binding;
 pub use canonical::{MAX_GRAPH_BYTES, sha256_hex};
 pub use error::GraphError;
 pub use explain::Explained;

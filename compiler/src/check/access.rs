@@ -190,6 +190,7 @@ pub(crate) fn attributes_of(ty: &Ty) -> &'static [&'static str] {
         Ty::List(_) => &["count", "first", "last"],
         Ty::Map(_) => &["count", "keys", "values"],
         Ty::Str | Ty::Lit(Lit::Str(_)) => &["length"],
+        Ty::Script => &["length", "compressed_length"],
         Ty::Members(_) => &["count"],
         _ => &[],
     }
@@ -205,7 +206,7 @@ pub(crate) fn attribute(ty: &Ty, name: &str) -> Option<Ty> {
         (Ty::List(element), "first" | "last") => Ty::Opt(element.clone()),
         (Ty::Map(_), "keys") => Ty::List(Rc::new(Ty::Str)),
         (Ty::Map(value), "values") => Ty::List(value.clone()),
-        (Ty::Str | Ty::Lit(Lit::Str(_)), "length") => Ty::Int,
+        (Ty::Str | Ty::Lit(Lit::Str(_)), "length") | (Ty::Script, "length" | "compressed_length") => Ty::Int,
         _ => return None,
     })
 }

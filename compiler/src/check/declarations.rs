@@ -219,5 +219,14 @@ fn role_variables(program: &Program) -> [Ty; ROLE_VARIABLES.len()] {
     };
     let member = record([("id", Ty::Str), ("ip", Ty::Opt(Rc::new(Ty::Ip))), ("volume", Ty::Any)]);
     let machine = record([("id", Ty::Str), ("network", Ty::Str), ("cidr", Ty::Cidr)]);
-    [Ty::Int, Ty::List(Rc::new(member)), Ty::Bool, Ty::List(Rc::new(machine.clone())), machine, Ty::Bool, Ty::Bool]
+    [
+        Ty::Int,
+        Ty::List(Rc::new(member)),
+        Ty::Bool,
+        Ty::List(Rc::new(machine.clone())),
+        machine,
+        Ty::Bool,
+        Ty::Bool,
+        Ty::Bool,
+    ]
 }

@@ -50,6 +50,10 @@ impl Evaluator<'_> {
             }
             (Data::Map(entries), "values") => Data::List(Rc::new(entries.values().cloned().collect())),
             (Data::Str(text), "length") => whole(text.chars().count()),
+            (Data::Script(script), "compressed_length") => {
+                whole(miniz_oxide::deflate::compress_to_vec(script.text.as_bytes(), 9).len())
+            }
+            (Data::Script(script), "length") => whole(script.text.chars().count()),
             _ => return None,
         };
         Some(Value::new(found, origin))

@@ -99,6 +99,8 @@ fn request_of(world: &impl CloudWorld, id: &str, generation: u64, ip: u8, has_vo
         new_node: false,
         data: None,
         disk: None,
+        data_disk: None,
+        spot: false,
         entry: None,
     };
     let (content, ip) = (ContentHash::from("content"), Some(world.ip(ip)));

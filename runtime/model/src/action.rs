@@ -3,7 +3,7 @@
 //! Every request is harmless if it arrives late: creations have a token and an exclusive name, IP address or volume, and everything that
 //! removes or detaches something names exact IDs. No request deletes or formats a volume: a machine formats its own new disk at boot.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -12,7 +12,9 @@ use kit_graph::{Instance, Properties};
 use serde::{Deserialize, Serialize};
 
 use crate::boot::BootDocument;
-use crate::identity::{Address, ContentHash, Epoch, Generation, MachineId, NodeId, SnapshotId, Token, VolumeId};
+use crate::identity::{
+    Address, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, SnapshotId, Token, VolumeId,
+};
 use crate::swarm::{Availability, NodeRole};
 
 /// Request to the provider or the Swarm.
@@ -107,6 +109,27 @@ pub enum Action {
         /// The volume.
         volume: VolumeId,
     },
+    /// Changes the `tags` of machines, which are never ownership tags. Only operators send it.
+    ChangeTags {
+        /// The machines.
+        machines: Vec<MachineId>,
+        /// New values by name. `None` removes the tag.
+        tags: BTreeMap<String, Option<String>>,
+    },
+    /// Adds running machines to a load balancer.
+    RegisterTargets {
+        /// The load balancer.
+        load_balancer: ResourceId,
+        /// The machines.
+        machines: Vec<MachineId>,
+    },
+    /// Removes machines from a load balancer. If it arrives late, the next plan registers those that stayed.
+    DeregisterTargets {
+        /// The load balancer.
+        load_balancer: ResourceId,
+        /// The machines.
+        machines: Vec<MachineId>,
+    },
     /// Sets the availability of a node.
     SetAvailability {
         /// The node.
@@ -132,7 +155,7 @@ pub enum Action {
         /// Expected version of the node.
         version: u64,
         /// All labels of the node.
-        labels: std::collections::BTreeMap<String, String>,
+        labels: BTreeMap<String, String>,
     },
     /// Removes a node from the Swarm. It has no vote, and its machine no longer exists.
     RemoveNode {
@@ -294,6 +317,9 @@ impl Action {
             Self::MarkFormed { .. } => "mark volume formed",
             Self::ChangeVolume { .. } => "change volume",
             Self::RetireVolume { .. } => "retire volume",
+            Self::ChangeTags { .. } => "change tags",
+            Self::RegisterTargets { .. } => "register targets",
+            Self::DeregisterTargets { .. } => "deregister targets",
             Self::SetAvailability { .. } => "set availability",
             Self::SetRole { .. } => "set role",
             Self::SetLabels { .. } => "set labels",

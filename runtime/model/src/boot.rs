@@ -39,6 +39,12 @@ pub struct BootDocument {
     /// Disk with its state, if the provider only attaches it. The provider adds this field, and it is not part of the hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub disk: Option<BootDisk>,
+    /// Disk of its data volume. The provider adds this field, and it is not part of the hash.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub data_disk: Option<Box<DataDisk>>,
+    /// True for a spot instance, which reports rebalance recommendations. The provider adds this field, and it is not part of the hash.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub spot: bool,
     /// Join ticket and pinned managers. Missing for the first manager, and for machines of a quorum recovery. The sender adds this field, and
     /// it is not part of the hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -69,6 +75,15 @@ pub struct BootDisk {
     pub is_new: bool,
 }
 
+/// Disk of a member's data volume.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DataDisk {
+    /// The disk.
+    pub disk: BootDisk,
+    /// Directory where it is mounted.
+    pub mount: String,
+}
+
 /// Boot report of a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -85,6 +100,8 @@ pub enum BootFinding {
     DockerFails(String),
     /// State of its stateful service.
     Service(ServiceReport),
+    /// The provider recommends replacing this spot instance, because it may reclaim it soon.
+    Rebalance(Generation),
 }
 
 /// Report of a machine about its stateful service.

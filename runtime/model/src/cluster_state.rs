@@ -12,7 +12,7 @@ use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 3;
+pub const STATE_FORMAT: u32 = 4;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every write to each manager.
 pub const MAX_STATE_BYTES: usize = 16 << 10;
@@ -396,10 +396,12 @@ impl ClusterState {
         }
     }
 
-    /// Returns the oldest format that has everything in this state. Format 2 has the orders of operators, format 3 stateful services.
+    /// Returns the oldest format that has everything in this state. Format 2 has the orders of operators, format 3 stateful services, format 4
+    /// the reason of a stopped update.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if self.stopped_updates.values().any(|stopped| !stopped.why.is_empty()) => 4,
             () if !self.services.is_empty() => 3,
             () if self.approvals.iter().any(Approval::is_order) => 2,
             () => 1,

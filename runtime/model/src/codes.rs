@@ -83,6 +83,7 @@ pages! {
     "KIT7058": "service is not healthy",
     "KIT7059": "member is leaving its service",
     "KIT7060": "service of a new member does not start",
+    "KIT7061": "waiting for a load balancer",
 }
 
 #[cfg(test)]

@@ -178,6 +178,9 @@ impl ContentHash {
     }
 }
 
+/// End of the address of a data volume. No member ID has a slash.
+const DATA_VOLUME: &str = "/data";
+
 impl Address {
     /// Returns the address of a slot, counted from 1.
     #[must_use]
@@ -195,6 +198,18 @@ impl Address {
     #[must_use]
     pub fn within_group(&self) -> Option<&str> {
         self.0.rsplit_once('.').map(|(_, id)| id)
+    }
+
+    /// Returns the address of a member's data volume: `database.db/data`.
+    #[must_use]
+    pub fn data_volume(&self) -> Self {
+        Self::new(format!("{self}{DATA_VOLUME}"))
+    }
+
+    /// Returns the member, if this is the address of its data volume.
+    #[must_use]
+    pub fn owner(&self) -> Option<Self> {
+        self.0.strip_suffix(DATA_VOLUME).map(Self::from)
     }
 
     /// Returns the number of a slot.

@@ -44,6 +44,9 @@ pub struct Inventory {
     /// no snapshot for a while, and the last one is that of the former volume.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub snapshots: BTreeMap<VolumeId, u64>,
+    /// Load balancers that are ready, by address.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub load_balancers: BTreeMap<Address, LoadBalancer>,
     /// Details by provider ID, for `kitc status`. No decision depends on them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Details>,
@@ -180,6 +183,35 @@ pub struct LiveResource {
     pub ready: bool,
 }
 
+/// Load balancer with its targets.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoadBalancer {
+    /// Provider's ID of the declared resource.
+    pub id: ResourceId,
+    /// Host name for clients. Empty if `error` is set.
+    pub dns_name: String,
+    /// Registered machines.
+    pub targets: BTreeMap<MachineId, TargetState>,
+    /// Reason why the targets are unknown. It does not make the listing incomplete, so repairs continue.
+    pub error: Option<String>,
+}
+
+/// State of a machine in a load balancer. Of several ports, the first state in this order counts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TargetState {
+    /// It is registered for some ports, but not for all.
+    Partial,
+    /// It is deregistered, and its open connections are ending.
+    Draining,
+    /// Its first health checks have not finished.
+    Initial,
+    /// It fails its health checks.
+    Unhealthy,
+    /// It gets connections.
+    Healthy,
+}
+
 /// Unmanaged resource at an IP address of the cluster. It is reported and never changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnmanagedResource {
@@ -204,6 +236,20 @@ impl Inventory {
     #[must_use]
     pub fn volume_of(&self, address: &Address) -> Option<&Volume> {
         self.volumes.iter().find(|volume| volume.marks.address == *address)
+    }
+}
+
+impl LoadBalancer {
+    /// True if a machine is a target for all ports.
+    #[must_use]
+    pub fn is_registered(&self, machine: &MachineId) -> bool {
+        !matches!(self.targets.get(machine), None | Some(TargetState::Partial | TargetState::Draining))
+    }
+
+    /// Returns the number of targets that get connections.
+    #[must_use]
+    pub fn healthy(&self) -> usize {
+        self.targets.values().filter(|state| **state == TargetState::Healthy).count()
     }
 }
 

@@ -23,7 +23,8 @@ pub use ipnet::IpNet;
 
 pub use action::{Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome};
 pub use boot::{
-    BootDisk, BootDocument, BootFinding, ManagerState, Membership, NewNodeReason, ServiceOrders, ServiceReport,
+    BootDisk, BootDocument, BootFinding, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders,
+    ServiceReport,
 };
 pub use clock::Now;
 pub use cluster_state::{
@@ -37,15 +38,15 @@ pub use identity::{
     Token, VolumeId,
 };
 pub use inventory::{
-    Attachment, ClusterClaim, Details, Inventory, LiveResource, Machine, MachineState, OwnershipTags, Snapshot,
-    UnmanagedResource, Volume, VolumeState,
+    Attachment, ClusterClaim, Details, Inventory, LiveResource, LoadBalancer, Machine, MachineState, OwnershipTags,
+    Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
 };
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use spec::{
     Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, ServiceScripts, ServiceSpec, SnapshotPolicy, Spec,
-    SpecError, overlap,
+    SpecError, VolumeSpec, overlap,
 };
 pub use store::{CommitResult, StateVersion, StoreError};
 pub use swarm::{

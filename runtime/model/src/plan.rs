@@ -257,6 +257,14 @@ pub enum Condition {
         /// Member that removes it, once all members that stay are healthy.
         by: Option<Address>,
     },
+    LeavingLoadBalancer {
+        load_balancer: Address,
+        left_ms: u64,
+    },
+    JoiningLoadBalancer {
+        load_balancer: Address,
+        left_ms: u64,
+    },
     #[serde(rename = "not-missed-yet")]
     NodeStillReady {
         node: NodeId,
@@ -370,6 +378,7 @@ impl Condition {
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
+            Self::LeavingLoadBalancer { .. } | Self::JoiningLoadBalancer { .. } => "KIT7061",
         }
     }
 }
@@ -455,6 +464,16 @@ impl fmt::Display for Condition {
             }
             Self::ServiceDown { why, grace_left_ms: None } => write!(f, "service is not healthy yet: {why}"),
             Self::ServiceNotStarted { why } => write!(f, "service of this new member does not become healthy: {why}"),
+            Self::LeavingLoadBalancer { load_balancer, left_ms } => {
+                write!(f, "load balancer {load_balancer} drains its connections, at most {} left", after(left_ms))
+            }
+            Self::JoiningLoadBalancer { load_balancer, left_ms } => {
+                write!(
+                    f,
+                    "not healthy in load balancer {load_balancer} yet; the update waits at most {}",
+                    after(left_ms)
+                )
+            }
             Self::LeavingService { by: Some(by) } => write!(f, "leaving the service: {by} removes it"),
             Self::LeavingService { by: None } => {
                 write!(f, "leaves the service once all members that stay are healthy")

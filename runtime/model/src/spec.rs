@@ -60,6 +60,14 @@ pub struct ResourceSpec {
     pub depends_on: Vec<Address>,
 }
 
+impl ResourceSpec {
+    /// Returns true for a load balancer. Machines work without it.
+    #[must_use]
+    pub fn is_load_balancer(&self) -> bool {
+        self.instance.kind.ends_with(".LoadBalancer")
+    }
+}
+
 /// Role of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
@@ -170,6 +178,34 @@ pub struct MemberSpec {
     pub machine: Arc<Instance>,
     /// Hash of the configuration.
     pub content: ContentHash,
+}
+
+/// One of the volumes of a member: its own one, or its data volume.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VolumeSpec<'s> {
+    /// Address of the member, or [`Address::data_volume`].
+    pub address: Address,
+    /// The member.
+    pub member: &'s MemberSpec,
+    /// Fields of the volume.
+    pub properties: &'s Properties,
+    /// Its snapshots.
+    pub snapshots: Option<SnapshotPolicy>,
+}
+
+impl MemberSpec {
+    fn own_volume(&self) -> Option<VolumeSpec<'_>> {
+        let properties = self.volume.as_deref()?;
+        Some(VolumeSpec { address: self.address.clone(), member: self, properties, snapshots: self.snapshots })
+    }
+
+    /// Returns its second volume, from the field `data_volume` of its machine.
+    #[must_use]
+    pub fn data_volume(&self) -> Option<VolumeSpec<'_>> {
+        let properties = self.machine.properties.get("data_volume")?.as_map()?;
+        let snapshots = properties.get("snapshots").and_then(snapshot_policy);
+        Some(VolumeSpec { address: self.address.data_volume(), member: self, properties, snapshots })
+    }
 }
 
 /// Snapshots of a volume, from its field `snapshots`.
@@ -317,6 +353,35 @@ impl Spec {
         self.members.get(address).is_some_and(|member| member.volume.is_some())
     }
 
+    /// Returns all volumes, with data volumes.
+    pub fn volumes(&self) -> impl Iterator<Item = VolumeSpec<'_>> {
+        self.members.values().flat_map(|member| [member.own_volume(), member.data_volume()]).flatten()
+    }
+
+    /// Returns the volume of a member, or the data volume with this address.
+    #[must_use]
+    pub fn volume(&self, address: &Address) -> Option<VolumeSpec<'_>> {
+        match address.owner() {
+            Some(member) => self.members.get(&member)?.data_volume(),
+            None => self.members.get(address)?.own_volume(),
+        }
+    }
+
+    /// Returns the machine configuration of a member or slot. `None` if the revision does not have its group.
+    #[must_use]
+    pub fn machine_of(&self, address: &Address) -> Option<&Arc<Instance>> {
+        let own = self.members.get(address).map(|member| &member.machine);
+        own.or_else(|| self.group_of(address).map(|group| &group.machine))
+    }
+
+    /// Returns true if the machine of a member or slot lists a load balancer in its field `load_balancers`.
+    #[must_use]
+    pub fn is_target_of(&self, address: &Address, load_balancer: &Address) -> bool {
+        let listed = self.machine_of(address).and_then(|machine| machine.properties.get("load_balancers"));
+        let is_it = |value: &Value| matches!(value, Value::Ref(name) if name == load_balancer.as_str());
+        self.content_of(address).is_some() && matches!(listed, Some(Value::List(all)) if all.iter().any(is_it))
+    }
+
     /// Returns the group of a member or slot.
     #[must_use]
     pub fn group_of(&self, address: &Address) -> Option<&GroupSpec> {
@@ -326,9 +391,7 @@ impl Spec {
     /// Returns the names of the secrets that the `setup` of a machine reads.
     #[must_use]
     pub fn secrets_of(&self, address: &Address) -> BTreeSet<&str> {
-        let machine = self.members.get(address).map(|member| &member.machine);
-        let machine = machine.or_else(|| self.group_of(address).map(|group| &group.machine));
-        machine.map(|machine| secrets_of_setup(&machine.properties)).unwrap_or_default()
+        self.machine_of(address).map(|machine| secrets_of_setup(&machine.properties)).unwrap_or_default()
     }
 
     /// Returns the names of the secrets that any `setup` reads.
@@ -371,16 +434,24 @@ fn content_of(instance: &Instance, fingerprints: &Fingerprints, address: &str) -
     Ok(ContentHash::of(&[instance.kind.as_bytes(), &fields, secrets.as_bytes()]))
 }
 
-/// Returns the fields whose change replaces a machine: not the existing subnets of its network, because others may use one more, and not a `setup`
-/// that is only for new machines.
+/// Returns the fields that a running machine cannot change. It can change its tags, its load balancers, the size and speed of its data volume, the
+/// subnets of its network, and a `setup` that is only for new machines.
 fn replacing(properties: &Properties) -> Cow<'_, Properties> {
     let mut properties = Cow::Borrowed(properties);
-    if let Some(Value::Map(network)) = properties.get("network")
-        && network.contains_key("subnets")
-    {
-        let mut network = network.clone();
-        network.remove("subnets");
-        properties.to_mut().insert("network".to_owned(), Value::Map(network));
+    for subnets in ["subnets", "public_subnets"] {
+        if properties.get("network").is_some_and(|network| network.get(subnets).is_some())
+            && let Some(Value::Map(network)) = properties.to_mut().get_mut("network")
+        {
+            network.remove(subnets);
+        }
+    }
+    for field in ["load_balancers", "tags"] {
+        if properties.contains_key(field) {
+            properties.to_mut().remove(field);
+        }
+    }
+    if let Some(mount) = properties.get("data_volume").and_then(|volume| volume.get("mount")).cloned() {
+        properties.to_mut().insert("data_volume".to_owned(), mount);
     }
     if let Some(machines) = properties.get("setup_for").cloned() {
         properties.to_mut().remove("setup_for");
@@ -600,6 +671,20 @@ mod tests {
         assert_eq!(content("a", Some("new")), content("b", Some("new")));
         assert_ne!(content("a", Some("all")), content("b", Some("all")));
         assert_eq!(content("a", Some("all")), content("a", None), "the default");
+    }
+
+    #[test]
+    fn changes_in_place_replace_no_machine() {
+        let content = |fields: &str| {
+            let machine =
+                Instance { kind: "aws.Machine".to_owned(), properties: serde_json::from_str(fields).unwrap() };
+            content_of(&machine, &Fingerprints::new(), "workers")
+        };
+        let before = content(r#"{"data_volume": {"mount": "/data", "size": "1GiB"}, "network": {}}"#);
+        let after = r#"{"data_volume": {"mount": "/data", "size": "2GiB"}, "load_balancers": [{"$ref": "web"}],
+            "network": {"public_subnets": ["subnet-1"]}, "tags": {"team": "shop"}}"#;
+        assert_eq!(content(after), before);
+        assert_ne!(content(&after.replace("/data", "/srv")), before);
     }
 
     #[test]

@@ -321,6 +321,8 @@ mod tests {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         }
     }

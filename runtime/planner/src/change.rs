@@ -258,6 +258,7 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
     }
     for address in what.address.iter().chain(&what.replace_volumes).chain(&what.outages).chain(&what.rejoins) {
         let known = spec.content_of(address).is_some()
+            || spec.volume(address).is_some()
             || state.operations.contains_key(address)
             || state.failures.contains_key(address);
         if !known {
@@ -275,6 +276,9 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
             next.failures.clear();
             next.stopped_updates.clear();
         }
+    }
+    for member in what.replace_volumes.iter().filter_map(Address::owner) {
+        next.failures.remove(&member);
     }
     // The operator gives up a snapshot.
     next.approvals.retain(|approval| !(approval.is_order() && what.replace_volumes.contains(approval.address())));
@@ -298,7 +302,7 @@ pub fn order(
     if state.destroying {
         return Err(ChangeRefused::Destroying);
     }
-    if spec.content_of(address).is_none() {
+    if spec.content_of(address).is_none() && snapshot.and(spec.volume(address)).is_none() {
         return Err(ChangeRefused::NoSuchAddress { address: address.clone() });
     }
     let is_only_manager = spec.leader_group().is_some_and(|group| group.members.as_slice() == [address.clone()]);
@@ -306,7 +310,7 @@ pub fn order(
         _ if is_only_manager => {
             Some("it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`")
         }
-        Some(_) if !spec.has_volume(address) => Some("it has no volume"),
+        Some(_) if spec.volume(address).is_none() => Some("it has no volume"),
         // Its old copy of the data could outvote newer ones.
         Some(_) if spec.group_of(address).is_some_and(|group| group.service.is_some() && group.count > 1) => {
             Some("it gets its data from the other members of its service")
@@ -318,7 +322,7 @@ pub fn order(
     }
     let (address, after) = (address.clone(), Generation(state.epoch.0.saturating_add(1)));
     let mut next = state.clone();
-    next.failures.remove(&address);
+    next.failures.remove(address.owner().as_ref().unwrap_or(&address));
     // A restore also brings a new machine, and must not be lost halfway.
     next.approvals.retain(|approval| {
         let is_replaced = match approval {
@@ -485,6 +489,11 @@ fn same_pairing(
                 (None, Some(_)) => Some("that it has no volume".to_owned()),
                 (Some(_), None) => Some("that it has a volume".to_owned()),
             };
+            let what = what.or_else(|| {
+                let (was, is) = (known.data_volume()?.properties, member.data_volume()?.properties);
+                let name = differing(was, is).filter(|_| !can_change(&volume(was), &volume(is)))?;
+                Some(format!("the {name} of its data volume"))
+            });
             if let Some(what) = what {
                 return Err(ChangeRefused::Pairing { member: member.address.clone(), what });
             }

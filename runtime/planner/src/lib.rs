@@ -33,8 +33,8 @@ pub use join::{
 };
 pub use lease_guard::{LeaseGuard, Refusal};
 pub use operator::{
-    ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, force_new_cluster, is_formed, outage, plan_teardown,
-    recover, restart, update_resources,
+    ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster, is_formed, outage,
+    plan_teardown, recover, restart, update_resources,
 };
 pub use plan::{membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};

@@ -90,23 +90,39 @@ fn only(reason: Condition) -> Plan {
 }
 
 /// Plans the resources of a new revision, before it is committed: creates missing ones, and changes resources and volumes with another
-/// configuration. `committed` is the revision that it replaces. Changed volumes are always part of the plan.
+/// configuration. `committed` is the revision that it replaces. Changed volumes and tags are always part of the plan.
 #[must_use]
 pub fn update_resources(committed: &Spec, spec: &Spec, uid: &ClusterUid, inventory: &Inventory) -> Plan {
     let mut plan = Plan::default();
-    for member in spec.members.values() {
-        let before = committed.members.get(&member.address).and_then(|before| before.volume.as_ref());
-        if let (Some(before), Some(properties)) = (before, &member.volume)
-            && before != properties
-            && let Some(volume) = inventory.volume_of(&member.address)
+    for wanted in spec.volumes() {
+        if committed.volume(&wanted.address).is_some_and(|before| before.properties != wanted.properties)
+            && let Some(volume) = inventory.volume_of(&wanted.address)
         {
-            let action = Action::ChangeVolume { volume: volume.id.clone(), properties: Arc::clone(properties) };
-            add(&mut plan, &member.address, Ok(Some((action, "its configuration changed".to_owned()))));
+            let properties = Arc::new(wanted.properties.clone());
+            let action = Action::ChangeVolume { volume: volume.id.clone(), properties };
+            add(&mut plan, &wanted.address, Ok(Some((action, "its configuration changed".to_owned()))));
+        }
+    }
+    let mut retagged: BTreeMap<_, Vec<MachineId>> = BTreeMap::new();
+    for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
+        let address = &machine.marks.address;
+        let tags = changed_tags(committed, spec, address);
+        if !tags.is_empty() {
+            retagged.entry((address.group(), tags)).or_default().push(machine.id.clone());
+        }
+    }
+    for ((group, tags), machines) in retagged {
+        for machines in machines.chunks(MAX_RETAGGED) {
+            let action = Action::ChangeTags { machines: machines.to_vec(), tags: tags.clone() };
+            add(&mut plan, &Address::from(group), Ok(Some((action, "its tags changed".to_owned()))));
         }
     }
     for resource in &spec.resources {
         let live = inventory.resources.iter().find(|live| live.address == resource.address);
-        let changes = live.is_some_and(|live| live.ready && live.content != resource.content);
+        // It may have been deleted. A commit does not wait for it.
+        let is_unreadable = committed.revision == spec.revision
+            && inventory.load_balancers.get(&resource.address).is_some_and(|it| it.error.is_some());
+        let changes = live.is_some_and(|live| live.ready && (live.content != resource.content || is_unreadable));
         // The ID tells one change from another, and from a creation.
         let former = live.map_or("", |live| live.content.as_str());
         let token = Token::of_recovery(uid, &resource.address, &MachineId::new(former), &resource.content);
@@ -119,6 +135,24 @@ pub fn update_resources(committed: &Spec, spec: &Spec, uid: &ClusterUid, invento
         add(&mut plan, &resource.address, next);
     }
     plan
+}
+
+/// Number of machines that one request tags. EC2 accepts 1,000, and recommends fewer.
+const MAX_RETAGGED: usize = 200;
+
+/// Returns the `tags` of a member or slot that differ between two revisions, with their new values.
+#[must_use]
+pub fn changed_tags(committed: &Spec, spec: &Spec, address: &Address) -> BTreeMap<String, Option<String>> {
+    let [before, after] = [committed, spec].map(|spec| spec.machine_of(address)?.properties.get("tags")?.as_map());
+    if before == after || spec.content_of(address).is_none() {
+        return BTreeMap::new();
+    }
+    let names = before.into_iter().chain(after).flat_map(|tags| tags.keys());
+    let changed = names.filter_map(|name| {
+        let [before, after] = [before, after].map(|tags| tags?.get(name)?.as_str());
+        (before != after).then(|| (name.clone(), after.map(str::to_owned)))
+    });
+    changed.collect()
 }
 
 fn create_resource(resource: &ResourceSpec, changes: bool, token: Token) -> Action {

@@ -6,11 +6,15 @@
 //! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
 //! | `plan/groups.rs` | rolling updates, and slots of groups with a count |
 //! | `plan/volume.rs` | the volume of a member |
+//! | `plan/data_volume.rs` | the second volume of a worker |
+//! | `plan/load_balancer.rs` | the targets of load balancers |
 //! | `plan/service.rs` | members of stateful services |
 //! | `plan/removal.rs` | members and slots that the revision no longer has |
 
+mod data_volume;
 mod disruption;
 mod groups;
+mod load_balancer;
 mod member;
 mod removal;
 mod service;
@@ -155,6 +159,7 @@ pub fn plan(
         }
     }
     planner.remove_workers();
+    planner.update_targets();
     planner.take_snapshots();
     planner.finish_updates();
     planner.finish()
@@ -168,10 +173,10 @@ impl PlanInput<'_> {
         self.inventory.volumes.iter().any(is_formed) || self.voters.entries() > 1
     }
 
-    /// Checks that all declared resources are ready.
+    /// Checks that the declared resources that machines need are ready.
     fn check_resources(&self) -> StepResult {
         let is_ready = |address: &Address| self.inventory.resources.iter().any(|it| it.address == *address && it.ready);
-        match self.spec.resources.iter().find(|resource| !is_ready(&resource.address)) {
+        match self.spec.resources.iter().find(|it| !it.is_load_balancer() && !is_ready(&it.address)) {
             Some(resource) => Err(Condition::DependsOn { address: resource.address.clone() }),
             None => Ok(()),
         }
@@ -287,14 +292,15 @@ impl<'s> Planner<'s> {
         let input = self.input;
         for approval in &input.state.approvals {
             let is_unused = match approval {
-                Approval::ReplaceVolume(address) | Approval::Rejoin(address) => {
-                    input.is_stable(address) && input.state.intent(address).is_none()
-                }
+                Approval::ReplaceVolume(address) | Approval::Rejoin(address) => match address.owner() {
+                    Some(member) => input.observed.is_healthy(&member) && input.state.intent(&member).is_none(),
+                    None => input.is_stable(address) && input.state.intent(address).is_none(),
+                },
                 Approval::Replace { address, after } => {
                     let mut live = input.observed.member(address).live();
                     input.spec.content_of(address).is_none() || live.any(|machine| machine.marks.generation >= *after)
                 }
-                Approval::Restore { address, .. } => !input.spec.has_volume(address),
+                Approval::Restore { address, .. } => input.spec.volume(address).is_none(),
                 Approval::Outage(_) => false,
             };
             if is_unused {
@@ -445,6 +451,9 @@ impl<'s> Planner<'s> {
         let Some(former) = input.specs.get(last_good).filter(|former| former.content_of(address).is_some()) else {
             return current;
         };
+        if self.needs_new_data_volume(group, address, former) {
+            return current;
+        }
         let is_update = |(address, operation): (&Address, &kit_model::Operation)| {
             operation.kind == OperationKind::Update && address.group() == group.name
         };

@@ -117,6 +117,11 @@ impl ReconcileState {
                 }
             }
         }
+        for volume in spec.members.values().filter_map(|member| member.data_volume()) {
+            if observed.member(&volume.address).volumes.is_empty() {
+                seen.note_absence(&mut self.absent_volumes, &seen.before.absent_volumes, &volume.address);
+            }
+        }
         let watched: BTreeSet<&Address> = state.operations.keys().chain(state.failures.keys()).collect();
         for address in watched {
             self.observe_health(&seen, address, &observed);

@@ -187,6 +187,8 @@ pub fn machine_request(
         new_node: false,
         data: group.service.as_ref().map(|service| service.data.clone()),
         disk: None,
+        data_disk: None,
+        spot: false,
         entry: None,
     };
     Some(MachineRequest {

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_model::{Action, Address, Call, ErrorClass, Machine, MachineId, Now, Outcome, Policy, Token};
+use kit_model::{Action, Address, Call, ContentHash, ErrorClass, Machine, MachineId, Now, Outcome, Policy, Token};
 use serde::{Deserialize, Serialize};
 
 /// First pause before an answered request without visible effect is repeated. Providers need less to show an effect.
@@ -211,6 +211,12 @@ fn what_of(action: &Action) -> String {
         | Action::SetRole { node, version, .. }
         | Action::SetLabels { node, version, .. } => format!("{verb} {node} {version}"),
         Action::RemoveNode { node } => format!("{verb} {node}"),
+        Action::ChangeTags { machines, .. }
+        | Action::RegisterTargets { machines, .. }
+        | Action::DeregisterTargets { machines, .. } => {
+            let ids: Vec<&[u8]> = machines.iter().map(|id| id.as_str().as_bytes()).collect();
+            format!("{verb} {}", ContentHash::of(&ids))
+        }
     }
 }
 

@@ -319,6 +319,13 @@ fn with_simulated_provider(mut graph: Graph) -> Graph {
         kind: "sim.Provider".to_owned(),
         properties: Properties::from_iter([("region".to_owned(), Value::String("sim-1".to_owned()))]),
     };
+    // Simulated machines have one disk.
+    for group in &mut graph.groups {
+        group.machine.properties.remove("data_volume");
+        if let Population::Members(members) = &mut group.population {
+            members.iter_mut().for_each(|member| drop(member.machine.remove("data_volume")));
+        }
+    }
     graph.hash = graph.content_hash();
     graph
 }

@@ -14,12 +14,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kit_model::{BootDisk, BootDocument};
+use kit_model::{BootDisk, BootDocument, DataDisk};
 use kit_planner::{DiskName, DiskStep, disk as decide};
 use rustix::fs::{major, minor, statvfs};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
+use super::steps::Steps;
 use crate::error::OperatorError;
 use crate::{atomic_file, codes};
 use content::Content;
@@ -64,6 +65,24 @@ pub(super) struct MountedDisk {
     pub(super) warnings: Vec<String>,
 }
 
+impl MountedDisk {
+    /// Reports the result for the disk with this serial number.
+    pub(super) fn report(self, serial: &str, steps: &mut Steps<'_>) {
+        let shown = format!("disk {serial} ({})", self.device);
+        for warning in self.warnings {
+            steps.warn("boot-disk", warning);
+        }
+        if self.grown {
+            steps.did("boot-disk", format!("grew the file system of {shown}"));
+        }
+        match self.how {
+            Outcome::AlreadyMounted => steps.is("boot-disk", format!("{shown} is mounted")),
+            Outcome::Mounted => steps.did("boot-disk", format!("mounted {shown}")),
+            Outcome::Formatted => steps.did("boot-disk", format!("formatted and mounted the new {shown}")),
+        }
+    }
+}
+
 /// Result of mounting a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Outcome {
@@ -89,6 +108,15 @@ impl<'a> Disk<'a> {
         let memory = path.with_file_name(MOUNTED);
         let (shown, patience, search_interval) = (DevicePaths::of_linux(), PATIENCE, SEARCH_INTERVAL);
         Self { disk, name, place, memory, shown, patience, search_interval }
+    }
+
+    /// Returns the disk of the member's data volume.
+    pub(super) fn of_data(document: &BootDocument, path: &Path, data: &'a DataDisk) -> Self {
+        Self {
+            name: DiskName::of(&document.uid, &document.address.data_volume()),
+            memory: path.with_file_name(format!("data-{MOUNTED}")),
+            ..Self::of(document, path, &data.disk, Path::new(&data.mount))
+        }
     }
 
     /// Mounts the disk. `mounted` is true if something is mounted there already, which is then only checked.

@@ -97,6 +97,8 @@ mod tests {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         };
         let config = EngineConfig::at(&path);

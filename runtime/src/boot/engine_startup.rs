@@ -247,6 +247,8 @@ mod tests {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         }
     }

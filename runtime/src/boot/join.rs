@@ -297,6 +297,8 @@ pub(super) mod tests {
                 new_node: false,
                 data: None,
                 disk: None,
+                data_disk: None,
+                spot: false,
                 entry: Some(Box::new(BootEntry { ticket, pin })),
             };
             Self { document, directory, asked, serving }

@@ -7,6 +7,7 @@ mod host_keys;
 mod join;
 mod new_cluster;
 pub(crate) mod own_address;
+mod rebalance;
 mod secrets;
 mod service;
 mod setup;
@@ -29,11 +30,13 @@ use crate::error::OperatorError;
 use crate::event_log::EventSink;
 use crate::file_lock::FileLock;
 use crate::machine::{ThisMachine, boot_document_at};
+use crate::mounts::is_mounted;
 use crate::services::{self, Service, Services};
-use disk::{Disk, Outcome};
+use disk::Disk;
 use host_keys::HostKeys;
 use join::{Asked, Entering};
 pub use new_cluster::manager_state;
+pub use rebalance::report_rebalance;
 pub use service::run_service;
 use state_volume::Ground;
 use steps::Steps;
@@ -219,6 +222,10 @@ impl Machine<'_> {
         self.force_new_cluster &= !runs || !self.has_leader().await;
         let (finding, record, entry) = self.judge(&mut runs).await?;
         self.claim_volume(&finding, record).await?;
+        if let Err(error) = self.mount_data_volume().await {
+            // Containers would write to the root disk.
+            return Err(self.without_engine(runs, error).await);
+        }
         runs &= !self.set_up(&[]).await?;
         if let Entry::ForceNewCluster(_) = entry {
             self.stop_engine().await?;
@@ -247,6 +254,7 @@ impl Machine<'_> {
             self.start_replica().await?;
         }
         let node = self.come_in(entry).await?;
+        self.watch_rebalance().await;
         Ok(Booted { changed: self.steps.changed(), node })
     }
 
@@ -258,6 +266,15 @@ impl Machine<'_> {
         self.set_up(&variables).await?;
         self.start_service().await?;
         Ok(Booted { changed: self.steps.changed(), node: None })
+    }
+
+    async fn mount_data_volume(&mut self) -> Result<(), OperatorError> {
+        let Some(data) = &self.document.data_disk else { return Ok(()) };
+        let is_mounted = is_mounted(data.mount.as_ref())
+            .map_err(|error| OperatorError::new(codes::NO_VOLUME, format!("{}: {error}", data.mount)))?;
+        let mounted = Disk::of_data(&self.document, &self.places.document, data).mount(is_mounted).await?;
+        mounted.report(&data.disk.serial, &mut self.steps);
+        Ok(())
     }
 
     /// Records the member on its volume, and restores the SSH host keys from there.
@@ -318,20 +335,7 @@ impl Machine<'_> {
                     return Err(self.without_engine(*runs, error).await);
                 }
             };
-            let shown = format!("disk {} ({})", disk.serial, mounted.device);
-            for warning in mounted.warnings {
-                self.steps.warn("boot-disk", warning);
-            }
-            if mounted.grown {
-                self.steps.did("boot-disk", format!("grew the file system of {shown}"));
-            }
-            match mounted.how {
-                Outcome::AlreadyMounted => self.steps.is("boot-disk", format!("{shown} is mounted")),
-                Outcome::Mounted => self.steps.did("boot-disk", format!("mounted {shown}")),
-                Outcome::Formatted => {
-                    self.steps.did("boot-disk", format!("formatted and mounted the new {shown}"));
-                }
-            }
+            mounted.report(&disk.serial, &mut self.steps);
             found = self.ground.look()?;
         }
         if let BootStep::DiscardSwarm(record) = boot(&self.document, &found) {

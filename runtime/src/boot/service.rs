@@ -470,6 +470,8 @@ mod tests {
             new_node: false,
             data: Some(path("data").display().to_string()),
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: Some(Box::new(BootEntry { ticket, pin: pin.clone() })),
         };
         fs::create_dir_all(path("data/kit")).unwrap();

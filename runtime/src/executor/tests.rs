@@ -278,6 +278,8 @@ fn create_machine(authority: Authority) -> Call {
         new_node: false,
         data: None,
         disk: None,
+        data_disk: None,
+        spot: false,
         entry: None,
     };
     let instance = kit_graph::Instance { kind: "sim.Machine".to_owned(), properties: kit_graph::Properties::new() };

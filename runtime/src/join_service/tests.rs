@@ -648,3 +648,13 @@ async fn only_the_current_machine_may_report() {
     assert_eq!(service.refused(102, &report(4)).await.0, "partial-listing");
     assert_eq!(service.findings.all().len(), 1);
 }
+
+#[tokio::test]
+async fn rebalance_report_needs_the_listed_address() {
+    let service = TestService::begin().await;
+    let report = |of| request("workers.1", ("workers.1", 4), 1).reporting(BootFinding::Rebalance(Generation(of)));
+    for (from, generation) in [(8, 4), (7, 5)] {
+        assert_eq!(service.refused(from, &report(generation)).await, ("other-address".to_owned(), false));
+    }
+    assert_eq!(service.ask(7, &report(4)).await, Answer::Stored);
+}

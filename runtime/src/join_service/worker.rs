@@ -201,6 +201,7 @@ impl JoinWorker {
             BootFinding::DockerFails(why) => format!("Docker fails at every start: {why}"),
             BootFinding::Service(ServiceReport { failure: Some(why), .. }) => format!("service is not healthy: {why}"),
             BootFinding::Service(_) => "service is healthy".to_owned(),
+            BootFinding::Rebalance(_) => "the provider recommends replacing this spot instance".to_owned(),
         };
         let is_service = matches!(found, BootFinding::Service(_));
         if self.findings.hear(&asking.address, asking.generation, found) {
@@ -263,7 +264,9 @@ impl JoinWorker {
             let members = head.services.get(asking.address.group())?;
             Some(members.get(asking.address.within_group()?)?.ip)
         };
-        if member.or_else(leaving) != Some(asked.from) {
+        // A spot instance has no fixed address: the provider's listing has it.
+        let is_spot = asked.request.found == Some(BootFinding::Rebalance(asking.generation));
+        if !is_spot && member.or_else(leaving) != Some(asked.from) {
             return Ok(Some(NotRedeemed::OtherAddress));
         }
         if let Some(BootFinding::Service(report)) = &asked.request.found {
@@ -273,7 +276,7 @@ impl JoinWorker {
             return Ok((!is_own || !has_service).then_some(NotRedeemed::NotLetIn(JoinDenied::NotIntended)));
         }
         // The ticket of a replaced machine is still valid, and the machine may boot once more.
-        if head.intent(&asking.address).is_some_and(|intent| intent.generation == asking.generation) {
+        if !is_spot && head.intent(&asking.address).is_some_and(|intent| intent.generation == asking.generation) {
             return Ok(None);
         }
         if round.seen.is_none() {
@@ -281,6 +284,9 @@ impl JoinWorker {
         }
         let Some(seen) = &round.seen else { return Err("cannot list the machines".to_owned()) };
         let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
+        if is_spot && !inventory.machines_of(&asking.address).any(|machine| machine.ip == Some(asked.from)) {
+            return Ok(Some(NotRedeemed::OtherAddress));
+        }
         Ok(match (is_listed(inventory, &asking.address, asking.generation), inventory.complete) {
             (true, _) => None,
             (false, true) => Some(NotRedeemed::NoMachine),
@@ -522,7 +528,7 @@ fn presentable(found: BootFinding) -> BootFinding {
         BootFinding::Service(report) => {
             BootFinding::Service(ServiceReport { failure: report.failure.map(plain), ..report })
         }
-        BootFinding::CanRejoin | BootFinding::NewNode(_) => found,
+        BootFinding::CanRejoin | BootFinding::NewNode(_) | BootFinding::Rebalance(_) => found,
     }
 }
 

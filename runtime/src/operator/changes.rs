@@ -80,13 +80,18 @@ pub(super) fn changes(
             Some(_) => {}
         }
     }
-    for member in spec.members.values() {
-        let before = committed.and_then(|committed| committed.members.get(&member.address)?.volume.as_ref());
-        if let (Some(before), Some(after)) = (before, &member.volume)
-            && before != after
-        {
-            let fields = changed_fields(before, after).join(", ");
-            add(&Address::new(format!("{}.volume", member.address)), ChangeKind::Update, fields);
+    for after in spec.volumes() {
+        let address = &after.address;
+        let is_data = address.owner().is_some();
+        match committed.and_then(|committed| committed.volume(address)) {
+            Some(before) if before.properties != after.properties => {
+                let address = if is_data { address.clone() } else { Address::new(format!("{address}.volume")) };
+                add(&address, ChangeKind::Update, changed_fields(before.properties, after.properties).join(", "));
+            }
+            None if is_data && volume(address).is_none() => {
+                add(address, ChangeKind::Create, "create volume".to_owned())
+            }
+            _ => {}
         }
     }
     let pinned = spec.pinned_ips();
@@ -120,6 +125,8 @@ pub(super) fn changes(
                 add(address, ChangeKind::Replace, why);
             } else if !node_changes.is_empty() {
                 add(address, ChangeKind::Update, format!("update node: {node_changes}"));
+            } else if let Some(fields) = committed.and_then(|committed| changes_in_place(committed, spec, address)) {
+                add(address, ChangeKind::Update, format!("update machine: {fields} changed"));
             }
         }
     }
@@ -136,13 +143,16 @@ pub(super) fn changes(
     changes
 }
 
+/// Returns the names of the fields that change while the machine keeps running, if there are any.
+fn changes_in_place(committed: &Spec, spec: &Spec, address: &Address) -> Option<String> {
+    let (before, after) = (&committed.machine_of(address)?.properties, &spec.machine_of(address)?.properties);
+    let fields = ["load_balancers", "tags"].into_iter().filter(|name| before.get(*name) != after.get(*name));
+    Some(fields.collect::<Vec<_>>().join(", ")).filter(|fields| !fields.is_empty())
+}
+
 /// The fields of a member's machine that differ between two revisions.
 fn machine_changes(committed: Option<&Spec>, spec: &Spec, address: &Address) -> String {
-    let machine = |spec: &Spec| match spec.members.get(address) {
-        Some(member) => Some(member.machine.clone()),
-        None => spec.group_of(address).map(|group| group.machine.clone()),
-    };
-    let (before, after) = (committed.and_then(machine), machine(spec));
+    let (before, after) = (committed.and_then(|it| it.machine_of(address)), spec.machine_of(address));
     let fields = match (&before, &after) {
         (Some(before), Some(after)) => changed_fields(&before.properties, &after.properties),
         _ => Vec::new(),

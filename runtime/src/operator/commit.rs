@@ -187,12 +187,11 @@ impl Operator {
     /// If the provider does not answer, or the cluster or the member does not exist, or it has no snapshot.
     pub async fn snapshots(&self, address: &Address) -> Result<Vec<Snapshot>, OperatorError> {
         let known = self.last_known_graph().await.and_then(|(_, graph)| Spec::from_graph(&graph).ok());
-        let member = known.as_ref().map(|spec| (spec.content_of(address), spec.members.get(address)));
-        let why = match member {
-            Some((None, _)) => return Err(refused(ChangeRefused::NoSuchAddress { address: address.clone() })),
-            Some((_, None)) => "only members have volumes",
-            Some((_, Some(member))) if member.volume.is_none() => "it has no volume",
-            Some((_, Some(member))) if member.snapshots.is_none() => "add `snapshots = { every = 24h }` to its volume",
+        let why = match known.as_ref().map(|spec| (spec.content_of(address), spec.volume(address))) {
+            Some((None, None)) => return Err(refused(ChangeRefused::NoSuchAddress { address: address.clone() })),
+            Some((_, None)) if address.slot().is_some() => "only members have volumes",
+            Some((_, None)) => "it has no volume",
+            Some((_, Some(volume))) if volume.snapshots.is_none() => "add `snapshots = { every = 24h }` to its volume",
             Some(_) | None => "the first one is taken after the time in `every`",
         };
         let uid = self.anchor().await?.ok_or_else(|| self.not_formed())?.uid;

@@ -66,6 +66,13 @@ pub(super) fn drift(
             Some(_) => {}
         }
     }
+    for (address, balancer) in inventory.load_balancers.iter().filter(|(_, balancer)| balancer.error.is_none()) {
+        let mut machines = seen.machines.values().flatten();
+        let is_wrong = |it: &&&Machine| spec.is_target_of(&it.marks.address, address) != balancer.is_registered(&it.id);
+        if let Some(machine) = machines.find(is_wrong) {
+            add(Some(address), DriftKind::Stabilizing, format!("its target {} is not up to date", machine.id));
+        }
+    }
     for group in spec.groups.values() {
         for address in &addresses_of(group) {
             if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {

@@ -409,7 +409,7 @@ impl MemberReport {
         let ids: Vec<&str> = self.machines.iter().map(|machine| machine.id.as_str()).collect();
         let newest = self.machines.last();
         let or_none = |value: Option<String>| value.unwrap_or_else(|| NONE.to_owned());
-        let volume = self.volume.as_ref().map(|volume| match &volume.size {
+        let volumes = self.volume.iter().chain(&self.data_volume).map(|volume| match &volume.size {
             Some(size) => format!("{} {size}", volume.id),
             None => volume.id.clone(),
         });
@@ -421,7 +421,7 @@ impl MemberReport {
             ip: or_none(self.ip.clone()),
             type_name: or_none(newest.and_then(|machine| machine.type_name.clone())),
             machine: if ids.is_empty() { NONE.to_owned() } else { ids.join(", ") },
-            volume: or_none(volume),
+            volume: or_none(volumes.reduce(|all, next| format!("{all}, {next}"))),
             age: or_none(created.map(|created| short_duration(now_ms.saturating_sub(created)))),
             ready: self.state == MemberState::Ready,
         }

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{
-    Address, Availability, BlockedCondition, ClusterState, Condition, Inventory, LeaseState, MachineState, Node,
-    NodeState, OperationKind, Reachability, RevisionId, Role, Spec, VolumeState,
+    Address, Availability, BlockedCondition, ClusterState, Condition, Inventory, LeaseState, LoadBalancer,
+    MachineState, Node, NodeState, OperationKind, Reachability, RevisionId, Role, Spec, VolumeState,
 };
 use kit_planner::ControllerRole;
 use serde::{Serialize, Serializer};
@@ -81,6 +81,9 @@ pub struct Report {
     pub members: Vec<MemberReport>,
     /// Declared resources.
     pub resources: Vec<ResourceReport>,
+    /// Load balancers with their targets.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub load_balancers: BTreeMap<Address, LoadBalancer>,
     /// Resources that use a member's IP address and do not belong to the cluster.
     pub unmanaged: Vec<String>,
     /// Warnings that require no action.
@@ -112,6 +115,9 @@ pub struct MemberReport {
     pub machines: Vec<MachineReport>,
     /// Its volume.
     pub volume: Option<VolumeReport>,
+    /// Its second volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_volume: Option<VolumeReport>,
     /// Its nodes in the Swarm. More than one is an error that Kit resolves.
     pub nodes: Vec<NodeReport>,
     /// The difference to the revision: `machine i-1 is stopped`.
@@ -279,6 +285,7 @@ impl Operator {
             conditions: conditions_of_no_member(conditions, &members, converged),
             members,
             resources: resources_of(view, spec),
+            load_balancers: view.inventory.as_ref().map(|seen| seen.load_balancers.clone()).unwrap_or_default(),
             unmanaged: view
                 .inventory
                 .iter()
@@ -591,6 +598,7 @@ impl<'a> Sights<'a> {
             ip: ip.or_else(|| self.ips.get(&address).cloned()),
             machines: self.machines.get(&address).cloned().unwrap_or_default(),
             volume: self.volumes.get(&address).cloned(),
+            data_volume: self.volumes.get(&address.data_volume()).cloned(),
             nodes: self.nodes.get(&address).cloned().unwrap_or_default(),
             drift: drift.map(|drift| drift.why.clone()),
             operation,

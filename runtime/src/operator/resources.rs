@@ -4,7 +4,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit_model::{Action, ClusterUid, ErrorClass, Generation, MemberSpec, Outcome, ResourceSpec, Spec, Token, VolumeId};
+use kit_model::{
+    Action, ClusterUid, ErrorClass, Generation, GroupSpec, Outcome, ResourceSpec, Spec, Token, VolumeSpec,
+};
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
@@ -42,36 +44,39 @@ impl Operator {
         })
     }
 
-    /// Creates the resources that `new` adds to `committed`, and changes others and the volumes to their new configuration. May be repeated.
+    /// Creates the resources that `new` adds to `committed`, and changes others and the volumes to their new configuration. Also restores a load
+    /// balancer that was deleted, or whose change was interrupted. May be repeated.
     ///
     /// # Errors
     /// If the provider refuses a request, or does not finish in time.
-    pub(super) async fn update_resources(
+    pub async fn update_resources(
         &self,
         committed: &Spec,
         new: &Spec,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
         let is_known = |one: &ResourceSpec| {
-            committed.resources.iter().any(|known| known.address == one.address && known.content == one.content)
+            !one.is_load_balancer()
+                && committed.resources.iter().any(|known| known.address == one.address && known.content == one.content)
         };
-        let has_same_volume = |member: &MemberSpec| {
-            committed.members.get(&member.address).is_none_or(|before| before.volume == member.volume)
+        let is_same = |volume: VolumeSpec<'_>| {
+            committed.volume(&volume.address).is_none_or(|before| before.properties == volume.properties)
         };
-        if new.resources.iter().all(is_known) && new.members.values().all(has_same_volume) {
+        let mut machines = new.groups.values().flat_map(GroupSpec::addresses);
+        let has_same_tags = machines.all(|address| kit_planner::changed_tags(committed, new, &address).is_empty());
+        if new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags {
             return Ok(());
         }
         let uid = self.anchor().await?.ok_or_else(|| self.not_formed())?.uid;
         let deadline = Instant::now() + PATIENCE;
         let mut attempts = RetryTracker::default();
         let mut waits_for = String::new();
-        let mut changed: BTreeSet<VolumeId> = BTreeSet::new();
+        // Requests with an effect that no listing shows.
+        let mut done: Vec<Action> = Vec::new();
         loop {
             let inventory = self.list(&uid, Some(new)).await?;
             let mut plan = kit_planner::update_resources(committed, new, &uid, &inventory);
-            plan.steps.retain(
-                |step| !matches!(&step.action, Action::ChangeVolume { volume, .. } if changed.contains(volume)),
-            );
+            plan.steps.retain(|step| !done.contains(&step.action));
             if plan.steps.is_empty() && plan.blocked.is_empty() {
                 return Ok(());
             }
@@ -80,10 +85,11 @@ impl Operator {
                 if let Outcome::Refused(error) = &outcome
                     && matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
                 {
-                    return Err(refused(step, error).with_help("nothing was committed"));
+                    let help = "nothing was committed, but the steps above may have taken effect. Correct the file and apply it";
+                    return Err(refused(step, error).with_help(help));
                 }
-                if let (Action::ChangeVolume { volume, .. }, Outcome::Done) = (&step.action, &outcome) {
-                    changed.insert(volume.clone());
+                if outcome == Outcome::Done && !matches!(step.action, Action::CreateResource { .. }) {
+                    done.push(step.action.clone());
                 }
                 waits_for = format!("{}: {}", step.address, trouble(&outcome).unwrap_or_default());
             }

@@ -20,6 +20,7 @@ const MACHINES: u32 = 3;
 const LEADER: u32 = 4;
 const READS_SECRETS: u32 = 5;
 const SETS_ROLE: u32 = 6;
+const HAS_DATA_VOLUME: u32 = 7;
 
 impl<'a> Evaluator<'a> {
     pub(super) fn group(&mut self, def: DefRef, provider: Option<&Value>) {
@@ -287,9 +288,13 @@ impl<'a> Evaluator<'a> {
         let reads_secrets = if is_used(READS_SECRETS) { self.reads_secrets(def) } else { missing.clone() };
         let sets_role = match is_used(SETS_ROLE) {
             true => self.any_machine(def, "role", |role| matches!(role.data, Data::Str(_))),
+            false => missing.clone(),
+        };
+        let has_data_volume = match is_used(HAS_DATA_VOLUME) {
+            true => self.any_machine(def, "data_volume", |volume| matches!(volume.data, Data::Config(_))),
             false => missing,
         };
-        [count, members, leads, machines, leader, reads_secrets, sets_role]
+        [count, members, leads, machines, leader, reads_secrets, sets_role, has_data_volume]
     }
 
     /// The record of the first machine of a group, for the rules of roles.

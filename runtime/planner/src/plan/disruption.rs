@@ -203,6 +203,7 @@ impl<'s> Planner<'s> {
         self.may_disrupt(it)?;
         let revision = self.update_revision(it).unwrap_or(&self.input.spec.revision);
         self.start(&it.address, OperationKind::Update, revision, 0)?;
+        self.check_deregistered(it)?;
         self.note_stopped(it);
         self.transfer_leadership = Some(it.address.clone());
         Ok(())

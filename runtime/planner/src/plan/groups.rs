@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Address, Approval, Availability, Batch, Condition, GroupSpec, Inventory, Machine, MachineState, OperationKind,
-    RevisionId, Role, Spec, Token,
+    Address, Approval, Availability, Batch, BootFinding, Condition, GroupSpec, Inventory, Machine, MachineState,
+    OperationKind, RevisionId, Role, Spec, Token,
 };
 
 use super::member::has_wanted_settings;
@@ -30,11 +30,22 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// True if the machine does not match the revision or uses the IP address of another member, or an operator wants a new one.
+    /// True if the machine does not match the revision or uses the IP address of another member, or an operator or the provider wants a new one.
     pub(super) fn is_outdated(&self, it: &MemberContext<'s>) -> bool {
         let wanted = it.member.map_or(&it.group.content, |member| &member.content);
         it.observed.live().any(|machine| machine.marks.content != *wanted || self.input.uses_ip_of_another(machine))
             || self.is_ordered(it)
+            || self.must_rebalance(it)
+    }
+
+    /// True if a spot worker reported a rebalance recommendation. Nothing confirms the report, so it only starts an update, within the group's budget.
+    fn must_rebalance(&self, it: &MemberContext<'s>) -> bool {
+        let Some(BootFinding::Rebalance(generation)) = self.input.reconcile_state.finding(&it.address) else {
+            return false;
+        };
+        it.group.role == Role::Worker
+            && !it.has_volume()
+            && it.observed.live().any(|machine| machine.marks.generation == *generation)
     }
 
     /// True if an operator wants a new machine or another volume, and the member still has the old one.
@@ -43,8 +54,8 @@ impl<'s> Planner<'s> {
             Approval::Replace { address, after } if *address == it.address => {
                 it.observed.live().any(|machine| machine.marks.generation < *after)
             }
-            Approval::Restore { address, after, .. } if *address == it.address => {
-                it.observed.volume().is_none_or(|volume| volume.marks.generation < *after)
+            Approval::Restore { address, after, .. } if *address.owner().as_ref().unwrap_or(address) == it.address => {
+                self.input.observed.member(address).volume().is_none_or(|volume| volume.marks.generation < *after)
             }
             _ => false,
         })
@@ -68,6 +79,7 @@ impl<'s> Planner<'s> {
                 format!("its IP address {ip} now belongs to another member")
             }
             _ if self.is_ordered(it) => "an operator wants a new one".to_owned(),
+            _ if self.must_rebalance(it) => "the provider recommends replacing this spot instance".to_owned(),
             _ => "machine is outdated".to_owned(),
         }
     }
@@ -108,6 +120,7 @@ impl<'s> Planner<'s> {
         self.check_failures(&it.address)?;
         let revision = self.update_revision(it)?;
         self.start(&it.address, OperationKind::Update, revision, 0)?;
+        self.check_deregistered(it)?;
         let machine = it.observed.live().next();
         machine.map_or(Ok(()), |machine| self.mark_and_terminate(it, machine, &self.update_reason(it, machine)))
     }

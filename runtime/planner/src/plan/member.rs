@@ -192,6 +192,11 @@ impl<'s> Planner<'s> {
         let Some(spec) = input.specs.get(&operation.revision) else {
             return Err(Condition::RevisionUnreadable { why: format!("{} is not loaded", operation.revision) });
         };
+        if let Some(volume) = spec.members.get(address).and_then(|member| member.data_volume())
+            && !self.prepare_data_volume(it, &volume, operation)?
+        {
+            return Ok(());
+        }
         let token = Token::of_generation(&input.state.uid, address, operation.generation);
         let request = machine_request(&input.state.uid, spec, address, operation.generation, token);
         let Some(mut request) = request else { return Err(Condition::CannotReproduce) };
@@ -307,6 +312,7 @@ impl<'s> Planner<'s> {
                 self.start_repair(&it.address)?;
                 self.send(&it.address, action, why)
             }
+            RepairStep::Done if self.attach_data_volume(it, machine)? => Ok(()),
             RepairStep::Done | RepairStep::Create => self.repair_node(it, operation, machine),
         }
     }
@@ -532,6 +538,9 @@ impl<'s> Planner<'s> {
             let healthy_ms = input.reconcile_state.healthy_for(address, input.now);
             return Err(Condition::Stabilizing { left_ms: input.policy.stable_ms - healthy_ms });
         }
+        if operation.kind == OperationKind::Update {
+            self.check_registered(it, machine)?;
+        }
         if input.state.operations.contains_key(address) {
             self.end(address);
         }
@@ -545,6 +554,7 @@ impl<'s> Planner<'s> {
         if node.state == NodeState::Ready && !self.drain(&it.address, node, it.group.drain_ms)? {
             return Ok(());
         }
+        self.check_deregistered(it)?;
         self.mark_and_terminate(it, machine, "the provider will end it")
     }
 
@@ -599,9 +609,11 @@ impl<'s> Planner<'s> {
                 return Err(self.replace_leader(it));
             }
             if node.is_some_and(Node::is_healthy_voter) { self.may_disrupt(it) } else { self.may_repair(it) }?;
+            self.check_deregistered(it)?;
             return self.mark_and_terminate(it, machine, &self.update_reason(it, machine));
         }
         self.may_stop(it)?;
+        self.check_deregistered(it)?;
         if let Some(node) = node.filter(|node| node.state == NodeState::Ready)
             && !self.drain(&it.address, node, it.group.drain_ms)?
         {
@@ -641,7 +653,7 @@ fn service_starts(it: &MemberContext<'_>, machine: &Machine) -> Condition {
 }
 
 /// True if an update has not replaced this machine yet.
-fn is_former(operation: &Operation, machine: &Machine) -> bool {
+pub(super) fn is_former(operation: &Operation, machine: &Machine) -> bool {
     operation.kind == OperationKind::Update
         && operation.pending_termination.is_empty()
         && machine.marks.generation < operation.generation

@@ -158,6 +158,7 @@ impl<'s> Planner<'s> {
             // After an election its tasks may still run.
             return Err(Condition::NodeUnknown { node: node.id.clone() });
         }
+        self.check_deregistered(it)?;
         let is_busy = |node: &&&Node| node.state == NodeState::Ready && node.running_tasks > 0;
         let drain_ms = if it.group.role == Role::Worker { it.group.drain_ms } else { DRAIN_MS };
         if let Some(node) = it.observed.nodes.iter().find(is_busy)

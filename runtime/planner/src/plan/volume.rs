@@ -88,7 +88,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Detaches a volume from a terminated machine. Returns true once it is free.
-    fn free_volume(&mut self, it: &MemberContext<'s>, volume: &Volume) -> StepResult<bool> {
+    pub(super) fn free_volume(&mut self, it: &MemberContext<'s>, volume: &Volume) -> StepResult<bool> {
         let Some((action, why)) = repair::volume_step(volume, None, self.input.inventory)? else { return Ok(true) };
         self.start_repair(&it.address)?;
         self.send(&it.address, action, why)?;
@@ -122,7 +122,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Returns the snapshot that an operator wants for a member, and the first generation of its new volume.
-    fn restore_order(&self, address: &Address) -> Option<(SnapshotId, Generation)> {
+    pub(super) fn restore_order(&self, address: &Address) -> Option<(SnapshotId, Generation)> {
         self.update.state().approvals.iter().find_map(|approval| match approval {
             Approval::Restore { address: of, after, snapshot } if of == address => Some((snapshot.clone(), *after)),
             _ => None,
@@ -132,15 +132,16 @@ impl<'s> Planner<'s> {
     /// Takes due snapshots of healthy members. Others wait, so that no request of a repair is lost among them.
     pub(super) fn take_snapshots(&mut self) {
         let input = self.input;
-        for member in input.spec.members.values() {
-            let (address, Some(policy)) = (&member.address, member.snapshots) else { continue };
+        for wanted in input.spec.volumes() {
+            let (address, member) = (&wanted.address, &wanted.member.address);
+            let Some(policy) = wanted.snapshots else { continue };
             let Some(volume) = input.observed.member(address).volume() else { continue };
             let since_wall_ms = input.now.wall_ms.saturating_sub(policy.every_ms);
             let is_due = input.inventory.snapshots.get(&volume.id).is_some_and(|last| *last <= since_wall_ms);
             let is_idle =
-                self.update.state().intent(address).is_none() && !self.steps.iter().any(|it| it.address == *address);
+                self.update.state().intent(member).is_none() && !self.steps.iter().any(|it| it.address == *address);
             // An old snapshot may be the one that is wanted.
-            if is_due && is_idle && self.restore_order(address).is_none() && input.observed.is_healthy(address) {
+            if is_due && is_idle && self.restore_order(address).is_none() && input.observed.is_healthy(member) {
                 let action = Action::TakeSnapshot { volume: volume.id.clone(), since_wall_ms, keep: policy.keep };
                 let result = self.send(address, action, "it is due");
                 self.report(address, result);

@@ -10,10 +10,10 @@ use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Amount, Approval, Attachment, Availability, Batch, BootFinding, BootId, Claim, ClusterState,
     ClusterUid, ContentHash, ControllerIdentity, Epoch, Failures, Generation, GroupSpec, Inventory, LeaseHolder,
-    LeaseState, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId,
-    NodeRole, NodeState, Now, Operation, OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role,
-    ServiceMember, ServiceReport, ServiceScripts, ServiceSpec, ServiceStage, SnapshotPolicy, Spec, StoppedUpdate,
-    SwarmView, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
+    LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec, NewNodeReason,
+    Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind, OwnershipTags, Plan, Policy, Reachability,
+    RevisionId, Role, ServiceMember, ServiceReport, ServiceScripts, ServiceSpec, ServiceStage, SnapshotPolicy, Spec,
+    StoppedUpdate, SwarmView, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -118,21 +118,42 @@ fn ip_of(address: &Address) -> Option<IpAddr> {
     Some(IpAddr::V4(Ipv4Addr::new(10, 0, network, n.parse().ok()?)))
 }
 
+/// Sets a field of all machines of a group.
+fn set_field(spec: &mut Spec, group: &str, field: &str, json: &str) {
+    let members = spec.members.values_mut().filter(|member| member.group == group).map(|member| &mut member.machine);
+    for machine in members.chain(spec.groups.get_mut(group).map(|group| &mut group.machine)) {
+        Arc::make_mut(machine).properties.insert(field.to_owned(), serde_json::from_str(json).expect("a value"));
+    }
+}
+
+/// Adds the worker `db.s1`, which has a volume.
+fn add_database(spec: &mut Spec) {
+    let address = Address::from("db.s1");
+    let group =
+        GroupSpec { name: "db".to_owned(), count: 1, members: vec![address.clone()], ..spec.groups["workers"].clone() };
+    spec.members.insert(address.clone(), member_of(&group, &address));
+    spec.groups.insert("db".to_owned(), group);
+}
+
+/// Returns a member with a volume and the machine of `workers`.
+fn member_of(workers: &GroupSpec, address: &Address) -> MemberSpec {
+    MemberSpec {
+        address: address.clone(),
+        group: address.group().to_owned(),
+        ip: ip_of(address),
+        volume: Some(Arc::new(Properties::new())),
+        snapshots: None,
+        machine: Arc::clone(&workers.machine),
+        content: workers.content.clone(),
+    }
+}
+
 /// Adds the stateful service `store`.
 fn add_service(spec: &mut Spec, members: u32) {
     let workers = spec.groups["workers"].clone();
     let addresses: Vec<Address> = (1..=members).map(|n| Address::new(format!("store.s{n}"))).collect();
     for address in &addresses {
-        let member = MemberSpec {
-            address: address.clone(),
-            group: "store".to_owned(),
-            ip: ip_of(address),
-            volume: Some(Arc::new(Properties::new())),
-            snapshots: None,
-            machine: Arc::clone(&workers.machine),
-            content: workers.content.clone(),
-        };
-        spec.members.insert(address.clone(), member);
+        spec.members.insert(address.clone(), member_of(&workers, address));
     }
     let service = ServiceSpec { data: "/data".to_owned(), scripts: ServiceScripts::default() };
     let store = GroupSpec {
@@ -237,6 +258,22 @@ impl TestCluster {
                 let mut made = spec(words[1], number("managers"), number("workers"), image);
                 if let Some(members) = after("members") {
                     add_service(&mut made, members.parse().unwrap_or(0));
+                }
+                if let Some(group) = after("balanced") {
+                    set_field(&mut made, group, "load_balancers", r#"[{"$ref": "web"}]"#);
+                    made.resources.push(kit_model::ResourceSpec {
+                        address: "web".into(),
+                        instance: Arc::new(Instance { kind: "aws.LoadBalancer".into(), properties: Properties::new() }),
+                        content: "web".into(),
+                        depends_on: Vec::new(),
+                    });
+                }
+                if has("database") {
+                    add_database(&mut made);
+                    self.state.last_good.insert("db".to_owned(), "A".into());
+                }
+                if has("data-volume") {
+                    set_field(&mut made, "db", "data_volume", r#"{"snapshots": {"every": "24h", "keep": 7}}"#);
                 }
                 if has("snapshots") {
                     let daily = SnapshotPolicy { every_ms: 24 * HOUR_MS, keep: 7 };
@@ -437,6 +474,25 @@ impl TestCluster {
                     "removed" => report.removed = Some((address(3), Generation(0))),
                     other => panic!("unknown state of a service {other}"),
                 }
+            }
+            "rebalance" => {
+                let generation = Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(0));
+                self.findings.push((address(1), BootFinding::Rebalance(generation)));
+            }
+            "targets" => {
+                let target =
+                    |(id, state): (&str, &str)| (id.into(), serde_json::from_value(state.into()).expect("a state"));
+                let targets = words.iter().filter_map(|word| word.split_once('=')).map(target).collect();
+                let error = has("unknown").then(|| "no answer".to_owned());
+                let web = LoadBalancer { id: "lb".into(), dns_name: String::new(), targets, error };
+                self.inventory.load_balancers.insert("web".into(), web);
+            }
+            "data-volume" => {
+                let generation = after("gen").and_then(|text| text.parse().ok()).unwrap_or(0);
+                let held = after("held").map(|id| VolumeState::Held(Attachment { machine: id.into(), attached: true }));
+                let (marks, state) =
+                    (marks(&"db.s1/data".into(), generation, "volume"), held.unwrap_or(VolumeState::Available));
+                self.inventory.volumes.push(Volume { id: "v-data".into(), marks, state, formed: false });
             }
             "ending" => {
                 let id = self.machine(&address(1)).id.clone();
@@ -682,7 +738,10 @@ fn action(action: &Action) -> String {
             let from = snapshot.as_ref().map_or_else(String::new, |snapshot| format!(" from {snapshot}"));
             format!("{verb} generation {generation}{from}")
         }
-        Action::CreateResource { .. } => verb.to_owned(),
+        Action::CreateResource { .. } | Action::ChangeTags { .. } => verb.to_owned(),
+        Action::RegisterTargets { machines, .. } | Action::DeregisterTargets { machines, .. } => {
+            format!("{verb} {}", machines.iter().map(MachineId::as_str).collect::<Vec<_>>().join(" "))
+        }
         Action::StartMachine { machine } | Action::RebootMachine { machine } | Action::TerminateMachine { machine } => {
             format!("{verb} {machine}")
         }

@@ -12,14 +12,21 @@ use serde_json::{Map, Value, json};
 use crate::machines::has_root_disk;
 use crate::references::{list, of_network, security_groups};
 use crate::resources::ESP;
+use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceMark};
-use crate::userdata::{Program, UserData};
+use crate::userdata::{MAX_BYTES, Program, UserData};
 use crate::{anchor, policy, volumes};
 
 /// Placeholder in the user data for the serial number of the first manager's disk, which only CloudFormation knows. It is as long as a real
 /// one.
 const SERIAL: &str = "@SERIAL-OF-THE-DISK@";
+
+/// Maximum length of a parameter's value: that of the name of a key pair.
+const MAX_VALUE_BYTES: usize = 255;
+
+/// Heredoc delimiter of the parameters. The name of a key pair has no tab.
+const END: &str = "KIT\tPARAMETERS";
 
 /// Inputs of the template.
 #[derive(Debug, Clone, Copy)]
@@ -34,6 +41,8 @@ pub struct Stack<'a> {
     pub seed: &'a MachineRequest,
     /// The `kitc` for machines whose configuration names none.
     pub release: Option<&'a Program>,
+    /// Values that CloudFormation asks for.
+    pub parameters: &'a [StackParameter],
 }
 
 type Resources = Map<String, Value>;
@@ -56,6 +65,10 @@ impl Stack<'_> {
             self.volume(address, &mut resources)?;
         }
         self.seed(&mut resources)?;
+        if let Some(taken) = self.parameters.iter().find(|parameter| resources.contains_key(&parameter.id)) {
+            return Err(format!("a parameter and a resource are both named {} in the template: rename one", taken.id));
+        }
+        let parameters = self.parameters.iter().map(|it| (it.id.clone(), it.definition.clone()));
         Ok(json!({
             "AWSTemplateFormatVersion": "2010-09-09",
             "Description": format!(
@@ -64,6 +77,7 @@ impl Stack<'_> {
                  are retained.",
                 self.graph.cluster.name
             ),
+            "Parameters": parameters.collect::<Map<_, _>>(),
             "Resources": resources,
             "Outputs": {
                 "Seed": { "Description": "Instance of the first manager.", "Value": { "Ref": "Seed" } },
@@ -75,6 +89,48 @@ impl Stack<'_> {
         &self.graph.cluster.name
     }
 
+    /// Returns a field of the first manager's machine: a reference to its parameter, or the value.
+    fn seed_field(&self, field: &str) -> Option<Value> {
+        let groups = &self.graph.groups;
+        let number = groups.iter().position(|group| group.name == self.seed.address.group())?;
+        let is_own = groups[number].members().first()?.machine.contains_key(field);
+        let pointer = format!("/groups/{number}/machine/properties/{field}");
+        match self.parameters.iter().find(|parameter| !is_own && parameter.binding.0.contains_key(&pointer)) {
+            Some(parameter) => Some(parameter.reference()),
+            None => Some(self.seed.machine.properties.get(field)?.as_str()?.into()),
+        }
+    }
+
+    /// Returns the managers' policy, which also allows the instance types in parameters.
+    fn policy(&self) -> Value {
+        let mut policy = policy::of_managers(self.spec);
+        let is_type = |it: &&StackParameter| it.binding.0.keys().any(|pointer| pointer.ends_with("/properties/type"));
+        for statement in policy["Statement"].as_array_mut().into_iter().flatten() {
+            if let Some(Value::Array(types)) = statement.pointer_mut("/Condition/StringEquals/ec2:InstanceType") {
+                types.extend(self.parameters.iter().filter(is_type).map(StackParameter::reference));
+            }
+        }
+        policy
+    }
+
+    /// Returns the user data with the values that only CloudFormation knows: the parameters, and the serial number of `volume`.
+    fn user_data(&self, script: &str, volume: &str) -> Result<Value, String> {
+        let too_large =
+            || "the user data of the first manager is too large for a template; use `kitc apply`".to_owned();
+        let (before, after) = script.split_once(SERIAL).ok_or_else(too_large)?;
+        let (prelude, document) = before.rsplit_once("kit_file ").ok_or_else(too_large)?;
+        let mut parts = vec![format!("{prelude}kit_file \"$KIT_DIR/parameters\" <<'{END}'").into()];
+        for parameter in self.parameters {
+            parts.extend([format!("\n{}\n", json!(parameter.binding)).into(), parameter.reference()]);
+        }
+        let serial = json!({ "Fn::Join": ["", { "Fn::Split": ["-", { "Ref": volume }] }] });
+        parts.extend([format!("\n{END}\nkit_file {document}").into(), serial, after.into()]);
+        if parts.iter().map(|part: &Value| part.as_str().map_or(MAX_VALUE_BYTES, str::len)).sum::<usize>() > MAX_BYTES {
+            return Err(too_large());
+        }
+        Ok(json!({ "Fn::Base64": { "Fn::Join": ["", parts] } }))
+    }
+
     fn anchor(&self, resources: &mut Resources) {
         let name = anchor::name(self.cluster());
         let trust: Value = serde_json::from_str(policy::TRUST).unwrap_or_default();
@@ -82,7 +138,7 @@ impl Stack<'_> {
             "RoleName": name,
             "Description": format!("Managers of the Kit cluster {}", self.cluster()),
             "AssumeRolePolicyDocument": trust,
-            "Policies": [{ "PolicyName": anchor::POLICY, "PolicyDocument": policy::of_managers(self.spec) }],
+            "Policies": [{ "PolicyName": anchor::POLICY, "PolicyDocument": self.policy() }],
             "Tags": [
                 pair(tags::CLUSTER, self.cluster()),
                 pair(tags::UID, self.uid.as_str()),
@@ -112,7 +168,7 @@ impl Stack<'_> {
             token: Token::of_generation(self.uid, address, Generation(0)),
         };
         let value = mark.value(self.uid).ok_or_else(|| format!("address {address} is too long for an EC2 tag"))?;
-        let mut tags: Vec<Value> = pairs(&tags::of_part(self.cluster(), address));
+        let mut tags: Vec<Value> = pairs(&tags::of_resource(self.cluster(), address, fields));
         tags.extend([pair(tags::RESOURCE, &value), pair(tags::READY, self.uid.as_str())]);
         let text = |name: &str| fields.get(name).and_then(Field::as_str).unwrap_or_default();
         let vpc = || reference(fields.get("vpc"));
@@ -202,7 +258,8 @@ impl Stack<'_> {
             .iter()
             .map(|rule| {
                 let mut allowed = rule_of(rule);
-                allowed["CidrIp"] = rule.get("from").and_then(Field::as_str).unwrap_or_default().into();
+                let from = rule.get("from").and_then(Field::as_str).unwrap_or_default();
+                allowed[if from.contains(':') { "CidrIpv6" } else { "CidrIp" }] = from.into();
                 allowed
             })
             .collect();
@@ -295,7 +352,8 @@ impl Stack<'_> {
             _ => None,
         };
         let program = Program::of(&request.machine, self.release)?;
-        let revision = self.graph.to_canonical_bytes();
+        // The origins of values would take half of the user data.
+        let revision = Graph { provenance: [].into(), ..self.graph.clone() }.to_canonical_bytes();
         let data = UserData {
             boot: &boot,
             managers: &[],
@@ -304,10 +362,6 @@ impl Stack<'_> {
             revision: Some(&revision),
         };
         let script = String::from_utf8(data.render()?).map_err(|error| error.to_string())?;
-        let (before, after) = script
-            .split_once(SERIAL)
-            .ok_or("the user data of the first manager is too large for a template; use `kitc apply`")?;
-        let serial = json!({ "Fn::Join": ["", { "Fn::Split": ["-", { "Ref": volume }] }] });
         let marks = OwnershipTags {
             uid: self.uid.clone(),
             address: request.address.clone(),
@@ -317,18 +371,19 @@ impl Stack<'_> {
         };
         let mut tags = tags::of_marks(self.cluster(), &marks, &request.request);
         tags::add_labels(&mut tags, fields.get("labels"));
+        tags::add_labels(&mut tags, fields.get("tags"));
         let mut instance = json!({
-            "ImageId": fields.get("image").and_then(Field::as_str).unwrap_or_default(),
-            "InstanceType": fields.get("type").and_then(Field::as_str).unwrap_or_default(),
+            "ImageId": self.seed_field("image"),
+            "InstanceType": self.seed_field("type"),
             "IamInstanceProfile": { "Ref": "Profile" },
             "InstanceInitiatedShutdownBehavior": "stop",
             "MetadataOptions": { "HttpEndpoint": "enabled", "HttpTokens": "required", "HttpPutResponseHopLimit": 1 },
             "NetworkInterfaces": [self.interface(request)?],
-            "UserData": { "Fn::Base64": { "Fn::Join": ["", [before, serial, after]] } },
+            "UserData": self.user_data(&script, &volume)?,
             "Tags": pairs(&tags),
         });
-        if let Some(key) = fields.get("key").and_then(Field::as_str) {
-            instance["KeyName"] = key.into();
+        if let Some(key) = self.seed_field("key") {
+            instance["KeyName"] = key;
         }
         let mut made = retained("AWS::EC2::Instance", instance);
         // The first manager creates the others. It needs a route to the internet.
@@ -396,7 +451,7 @@ fn reference(value: Option<&Field>) -> Result<Value, String> {
 }
 
 /// Returns the logical ID of an address. It may only have letters and digits.
-fn logical(address: &str) -> String {
+pub(crate) fn logical(address: &str) -> String {
     address
         .split(|letter: char| !letter.is_ascii_alphanumeric())
         .map(|word| {

@@ -28,6 +28,8 @@ pub(crate) struct Connection {
     pub(crate) asks: aws_sdk_ec2::Client,
     /// For requests that change something.
     pub(crate) acts: aws_sdk_ec2::Client,
+    /// Load balancers.
+    pub(crate) elb: aws_sdk_elasticloadbalancingv2::Client,
     /// IAM roles and instance profiles, which belong to no region.
     pub(crate) iam: aws_sdk_iam::Client,
     /// Secrets Manager. Its calls are sent before the cluster is formed and may be repeated: they need no lease.
@@ -53,12 +55,16 @@ impl Connection {
         let acts = aws_sdk_ec2::config::Builder::from(&config)
             .http_client(guarded.clone())
             .retry_config(RetryConfig::disabled());
+        let elb = aws_sdk_elasticloadbalancingv2::config::Builder::from(&config)
+            .http_client(guarded.clone())
+            .retry_config(RetryConfig::disabled());
         let iam =
             aws_sdk_iam::config::Builder::from(&config).http_client(guarded).retry_config(RetryConfig::disabled());
         Self {
             region: region.to_owned(),
             asks: aws_sdk_ec2::Client::from_conf(asks.build()),
             acts: aws_sdk_ec2::Client::from_conf(acts.build()),
+            elb: aws_sdk_elasticloadbalancingv2::Client::from_conf(elb.build()),
             iam: aws_sdk_iam::Client::from_conf(iam.build()),
             secrets: aws_sdk_secretsmanager::Client::new(&config),
         }

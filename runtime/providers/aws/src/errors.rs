@@ -34,6 +34,8 @@ pub enum Source {
     Launching,
     /// "Common errors" of IAM: docs.aws.amazon.com/IAM/latest/APIReference/CommonErrors.html
     Iam,
+    /// Errors of each action in the Elastic Load Balancing API Reference: docs.aws.amazon.com/elasticloadbalancing/latest/APIReference
+    LoadBalancing,
 }
 
 /// Error codes, in order of meaning. Each code occurs once.
@@ -68,6 +70,10 @@ pub const CODES: &[(&str, Meaning, Source)] = &[
     ("InvalidInternetGatewayID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
     ("InvalidRouteTableID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
     ("InvalidNetworkInterfaceID.NotFound", Refused(ErrorClass::NotYet), Source::Consistency),
+    ("LoadBalancerNotFound", Refused(ErrorClass::NotYet), Source::LoadBalancing),
+    ("TargetGroupNotFound", Refused(ErrorClass::NotYet), Source::LoadBalancing),
+    ("InvalidTarget", Refused(ErrorClass::NotYet), Source::LoadBalancing),
+    ("ResourceInUse", Refused(ErrorClass::NotYet), Source::LoadBalancing),
     // An Elastic IP needs an internet gateway.
     ("Gateway.NotAttached", Refused(ErrorClass::NotYet), Source::ErrorCodes),
     ("DependencyViolation", Refused(ErrorClass::NotYet), Source::ErrorCodes),
@@ -174,7 +180,7 @@ impl Failure {
 
     /// True if no resource has this ID.
     pub(crate) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Answered { code, .. } if code.ends_with(".NotFound") || code == "NoSuchEntity")
+        matches!(self, Self::Answered { code, .. } if code.ends_with("NotFound") || code == "NoSuchEntity")
     }
 
     /// Outcome of a call that was sent.

@@ -15,15 +15,22 @@ const PATIENCE: Duration = Duration::from_secs(2);
 /// Name of the source, for the operator.
 const BY: &str = "the metadata service of this instance";
 
+fn client() -> imds::Client {
+    let config = ProviderConfig::without_region().with_http_client(http());
+    imds::Client::builder().configure(&config).max_attempts(2).connect_timeout(PATIENCE).read_timeout(PATIENCE).build()
+}
+
+/// Returns once EC2 recommends replacing this spot instance. Errors of the metadata service are retried.
+pub async fn rebalance_recommendation(check_every: Duration) {
+    let service = client();
+    while service.get("/latest/meta-data/events/recommendations/rebalance").await.is_err() {
+        tokio::time::sleep(check_every).await;
+    }
+}
+
 /// Answers a question below `meta.aws.instance`.
 pub(crate) async fn look_up(path: &str, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
-    let config = ProviderConfig::without_region().with_http_client(http());
-    let service = imds::Client::builder()
-        .configure(&config)
-        .max_attempts(2)
-        .connect_timeout(PATIENCE)
-        .read_timeout(PATIENCE)
-        .build();
+    let service = client();
     let meta = |rest: &str| format!("/latest/meta-data/{rest}");
     let path = match path {
         "id" => meta("instance-id"),

@@ -10,6 +10,7 @@ use kit_model::{
     Attachment, ClusterUid, Details, Inventory, LiveResource, Machine, MachineId, MachineState, Now, ResourceId,
     UnmanagedResource, Volume, VolumeId, VolumeState,
 };
+use tokio::task::JoinSet;
 
 use crate::connection::Connection;
 use crate::errors::Failure;
@@ -32,6 +33,8 @@ pub(crate) struct Resource {
     pub(crate) ready: bool,
     /// True if it existed before the cluster.
     pub(crate) adopted: bool,
+    /// True for the security group of a load balancer.
+    pub(crate) is_load_balancer: bool,
 }
 
 pub(crate) fn filter(name: &str, values: impl IntoIterator<Item = String>) -> Filter {
@@ -55,6 +58,11 @@ impl Connection {
         let mut there: Vec<(Volume, bool)> = volumes.iter().filter_map(|volume| volume_of(volume, uid)).collect();
         there.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let of = |retired: bool| there.iter().filter(move |(_, is)| *is == retired).map(|(volume, _)| volume.clone());
+        let mut reading = JoinSet::new();
+        for resource in resources.iter().filter(|resource| resource.is_load_balancer && resource.ready).cloned() {
+            let connection = self.clone();
+            reading.spawn(async move { (resource.mark.address, connection.read_load_balancer(&resource.id).await) });
+        }
         let mut live: Vec<LiveResource> = resources
             .into_iter()
             .map(|resource| LiveResource {
@@ -78,6 +86,7 @@ impl Connection {
             strong: false,
             ending: self.interrupted(instances.values()).await,
             snapshots: volumes.iter().filter_map(last_snapshot).collect(),
+            load_balancers: reading.join_all().await.into_iter().collect(),
             details: details(instances.values(), &volumes),
             at,
         })
@@ -134,12 +143,12 @@ impl Connection {
     /// Returns the declared resources of all kinds, by their tags, in one call.
     pub(crate) async fn resources(&self, uid: &ClusterUid) -> Result<Vec<Resource>, Failure> {
         let filters = vec![
-            filter("key", [tags::RESOURCE, tags::READY, tags::ADOPTED].map(str::to_owned)),
+            filter("key", [tags::RESOURCE, tags::READY, tags::ADOPTED, tags::LOAD_BALANCER].map(str::to_owned)),
             filter("value", [format!("{uid}*")]),
         ];
         let mut pages = self.asks.describe_tags().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
         let mut marks = BTreeMap::new();
-        let (mut ready, mut adopted) = (BTreeSet::new(), BTreeSet::new());
+        let (mut ready, mut adopted, mut balancers) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         while let Some(page) = pages.next().await {
             for tag in page.map_err(|error| Failure::of(&error))?.tags.unwrap_or_default() {
                 let (Some(key), Some(value), Some(id)) = (tag.key, tag.value, tag.resource_id) else { continue };
@@ -147,12 +156,20 @@ impl Connection {
                     ready.insert(id);
                 } else if key == tags::ADOPTED && value == uid.as_str() {
                     adopted.insert(id);
+                } else if key == tags::LOAD_BALANCER && value == uid.as_str() {
+                    balancers.insert(id);
                 } else if let Some(mark) = ResourceMark::read(&value, uid) {
                     marks.insert(id, mark);
                 }
             }
         }
-        let resource = |(id, mark)| Resource { ready: ready.contains(&id), adopted: adopted.contains(&id), id, mark };
+        let resource = |(id, mark)| Resource {
+            ready: ready.contains(&id),
+            adopted: adopted.contains(&id),
+            is_load_balancer: balancers.contains(&id),
+            id,
+            mark,
+        };
         Ok(marks.into_iter().map(resource).collect())
     }
 

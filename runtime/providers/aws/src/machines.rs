@@ -10,14 +10,14 @@ use aws_sdk_ec2::types::{
     BlockDeviceMapping, EbsBlockDevice, EventCode, HttpTokensState, IamInstanceProfileSpecification,
     InstanceMarketOptionsRequest, InstanceMetadataEndpointState, InstanceMetadataOptionsRequest,
     InstanceNetworkInterfaceSpecification, InstanceType, MarketType, NetworkInterface, Placement, ResourceType,
-    ShutdownBehavior, SpotInstanceType, SpotMarketOptions, SummaryStatus, VolumeType,
+    ShutdownBehavior, SpotInstanceType, SpotMarketOptions, SummaryStatus, Tag, VolumeType,
 };
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kit_graph::{Properties, Script, Value, parse_bytes};
 use kit_model::{
-    Authority, BootDisk, BootDocument, CallError, ClusterUid, ContentHash, Epoch, ErrorClass, MachineId,
-    MachineRequest, Outcome, OwnershipTags,
+    Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, ContentHash, DataDisk, Epoch, ErrorClass,
+    MachineId, MachineRequest, Outcome, OwnershipTags,
 };
 
 use crate::anchor;
@@ -68,13 +68,9 @@ pub(crate) fn can_be_told(
     revision: Option<&[u8]>,
     release: Option<&Program>,
 ) -> Result<(), String> {
-    let disk = request.boot.has_volume.then(|| BootDisk {
-        serial: any_id("vol", "volume"),
-        device: Some(volumes::DEVICE.to_owned()),
-        bytes: Some(u64::MAX),
-        is_new: false,
-    });
-    let boot = BootDocument { disk, ..request.boot.clone() };
+    let volume =
+        |name| OfMember { id: any_id("vol", name).as_str().into(), bytes: u64::MAX, formed: true, zone: String::new() };
+    let boot = boot_document(request, request.boot.has_volume.then(|| volume("own")), Some(volume("data")));
     let setup = match request.machine.properties.get("setup") {
         Some(Value::Script(script)) => {
             let any = |address: &str| Some(any_id("subnet-", address));
@@ -88,6 +84,33 @@ pub(crate) fn can_be_told(
     let managers: Vec<String> = others.map(|ip| format!("http://{ip}:65535/kitc/{hash}")).collect();
     let (program, setup) = (program.as_ref(), setup.as_ref());
     UserData { boot: &boot, program, managers: &managers, setup, revision }.render().map(|_| ())
+}
+
+/// Returns the boot document with the fields that the provider adds.
+fn boot_document(request: &MachineRequest, volume: Option<OfMember>, data: Option<OfMember>) -> BootDocument {
+    let machine = &request.machine.properties;
+    let disk = |volume: OfMember, device: &str| BootDisk {
+        serial: volumes::serial(volume.id.as_str()),
+        device: Some(device.to_owned()),
+        bytes: Some(volume.bytes),
+        is_new: !volume.formed,
+    };
+    let data = data.map(|volume| disk(volume, volumes::DATA_DEVICE)).zip(data_mount(machine));
+    BootDocument {
+        disk: volume.map(|volume| disk(volume, volumes::DEVICE)),
+        data_disk: data.map(|(disk, mount)| Box::new(DataDisk { disk, mount: mount.to_owned() })),
+        spot: is_spot(machine),
+        ..request.boot.clone()
+    }
+}
+
+/// Returns the directory of a machine's data volume, if it has one.
+fn data_mount(machine: &Properties) -> Option<&str> {
+    machine.get("data_volume")?.get("mount")?.as_str()
+}
+
+pub(crate) fn is_spot(machine: &Properties) -> bool {
+    machine.get("spot") == Some(&Value::Bool(true))
 }
 
 /// Returns an ID that is as long as EC2's, unique for `thing`, and compresses worse: it has 36 different digits instead of 16.
@@ -129,6 +152,7 @@ impl Interface {
                 .set_groups(Some(groups.clone()))
                 .set_private_ip_address(ip.map(|ip| ip.to_string()))
                 .associate_public_ip_address(!matches!(of_network(machine, "public_ips"), Some(Value::Bool(false))))
+                .set_ipv6_address_count(subnet.filter(|subnet| subnet.has_ipv6).map(|_| 1))
                 .delete_on_termination(true)
                 .build(),
         }
@@ -148,10 +172,10 @@ impl Making<'_> {
             let why = format!("the aws provider cannot create a machine of type {}", request.machine.kind);
             return Err(refused(ErrorClass::Fatal, "UnknownKind", why));
         }
-        let volume = self.volume().await?;
+        let volume = self.volume(request.boot.has_volume.then(|| request.address.clone())).await?;
         let interface = self.interface(volume.as_ref()).await?;
         let user_data = STANDARD.encode(self.user_data(volume).await?);
-        let spot = matches!(machine.get("spot"), Some(Value::Bool(true)));
+        let spot = is_spot(machine);
         let marks = OwnershipTags {
             uid: self.uid.clone(),
             address: request.address.clone(),
@@ -161,6 +185,7 @@ impl Making<'_> {
         };
         let mut own = tags::of_marks(self.cluster, &marks, &request.request);
         tags::add_labels(&mut own, machine.get("labels"));
+        tags::add_labels(&mut own, machine.get("tags"));
         let part = tags::of_part(self.cluster, &request.address);
         let mut tagged = vec![tags::specification(ResourceType::Instance, own)];
         // EC2 refuses tags for an interface that exists already.
@@ -388,13 +413,8 @@ impl Making<'_> {
     }
 
     async fn user_data(&self, volume: Option<OfMember>) -> Result<Vec<u8>, Outcome> {
-        let disk = volume.map(|volume| BootDisk {
-            serial: volumes::serial(volume.id.as_str()),
-            device: Some(volumes::DEVICE.to_owned()),
-            bytes: Some(volume.bytes),
-            is_new: !volume.formed,
-        });
-        let boot = BootDocument { disk, ..self.request.boot.clone() };
+        let data = data_mount(&self.request.machine.properties).map(|_| self.request.address.data_volume());
+        let boot = boot_document(self.request, volume, self.volume(data).await?);
         let setup = match self.request.machine.properties.get("setup") {
             None | Some(Value::Null) => None,
             Some(Value::Script(script)) => Some(self.setup(script).await?),
@@ -429,12 +449,9 @@ impl Making<'_> {
             .map_err(|why| refused(ErrorClass::Fatal, "InvalidScript", format!("the setup script cannot run: {why}")))
     }
 
-    /// Returns the member's volume, if it has one.
-    async fn volume(&self) -> Result<Option<OfMember>, Outcome> {
-        if !self.request.boot.has_volume {
-            return Ok(None);
-        }
-        let address = &self.request.address;
+    /// Returns the volume with this address, which must exist.
+    async fn volume(&self, address: Option<Address>) -> Result<Option<OfMember>, Outcome> {
+        let Some(address) = &address else { return Ok(None) };
         let volume = volumes::of_member(self.connection, self.uid, address).await?;
         volume.map(Some).ok_or_else(|| {
             refused(ErrorClass::NotYet, "NoSuchVolume", format!("the volume of {address} does not exist yet"))
@@ -501,6 +518,26 @@ impl Connection {
             });
             checks == Some(&SummaryStatus::Impaired) || leaves
         }))
+    }
+
+    /// Removes the tags without a value, then sets the others. In this order, the machines never have too many.
+    pub(crate) async fn change_tags(
+        &self,
+        machines: &[MachineId],
+        tags: &BTreeMap<String, Option<String>>,
+        call: &mut Admitted<'_>,
+    ) -> Result<(), Outcome> {
+        let ids = || Some(machines.iter().map(ToString::to_string).collect());
+        let tags = tags.iter().map(|(name, value)| Tag::builder().key(name).set_value(value.clone()).build());
+        let (set, removed): (Vec<Tag>, Vec<Tag>) = tags.partition(|tag| tag.value.is_some());
+        // Without any tag, DeleteTags deletes all.
+        if !removed.is_empty() {
+            done(call, self.acts.delete_tags().set_resources(ids()).set_tags(Some(removed)).send()).await?;
+        }
+        if !set.is_empty() {
+            done(call, self.acts.create_tags().set_resources(ids()).set_tags(Some(set)).send()).await?;
+        }
+        Ok(())
     }
 
     /// Terminates one machine. A batch would fail for all machines of a zone if one of them has termination protection.

@@ -12,7 +12,8 @@ use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
 use crate::anchor;
-use crate::machines::has_root_disk;
+use crate::load_balancers::LOAD_BALANCER;
+use crate::machines::{has_root_disk, is_spot};
 use crate::references::{of_network, security_groups, text};
 use crate::tags::CLUSTER;
 
@@ -69,6 +70,9 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
     statements.extend(used.statements(region, &["ec2:RunInstances"]));
     if used.snapshots {
         statements.extend(of_snapshots(&spec.cluster, region));
+    }
+    if spec.resources.iter().any(|resource| resource.instance.kind == LOAD_BALANCER) {
+        statements.extend(of_load_balancers(&spec.cluster, region, &[], &["DeregisterTargets", "RegisterTargets"]));
     }
     if !spec.fingerprints.is_empty() {
         // For the first manager. Later machines get their secrets from the Swarm.
@@ -257,6 +261,66 @@ fn of_snapshots(cluster: &str, region: &str) -> [Value; 6] {
     ]
 }
 
+/// Returns the statements for listing load balancers with these additional `reads`, and for `changes` of those of the cluster.
+fn of_load_balancers(cluster: &str, region: &str, reads: &[&str], changes: &[&str]) -> [Value; 2] {
+    let reads = [reads, &["DescribeLoadBalancers", "DescribeTargetGroups", "DescribeTargetHealth"]].concat();
+    [
+        json!({ "Sid": "ReadLoadBalancers", "Effect": "Allow", "Action": elb(&reads), "Resource": "*" }),
+        json!({
+            "Sid": "ChangeLoadBalancers",
+            "Effect": "Allow",
+            "Action": elb(changes),
+            "Resource": format!("arn:aws:elasticloadbalancing:{region}:*:*"),
+            "Condition": { "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } },
+        }),
+    ]
+}
+
+/// Returns the operator's statements for load balancers.
+fn of_load_balancer_operator(cluster: &str) -> Vec<Value> {
+    let changes = [
+        "CreateListener",
+        "DeleteListener",
+        "DeleteLoadBalancer",
+        "DeleteTargetGroup",
+        "ModifyListener",
+        "ModifyTargetGroup",
+        "ModifyTargetGroupAttributes",
+        "SetSubnets",
+    ];
+    let tagged = ["CreateListener", "CreateLoadBalancer", "CreateTargetGroup"];
+    let mut statements = Vec::from(of_load_balancers(cluster, "*", &["DescribeListeners"], &changes));
+    statements.extend([
+        json!({
+            "Sid": "CreateLoadBalancers",
+            "Effect": "Allow",
+            "Action": elb(&["CreateLoadBalancer", "CreateTargetGroup"]),
+            "Resource": "*",
+            "Condition": { "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } },
+        }),
+        json!({
+            "Sid": "TagLoadBalancers",
+            "Effect": "Allow",
+            "Action": elb(&["AddTags"]),
+            "Resource": "*",
+            "Condition": { "StringEquals": { "elasticloadbalancing:CreateAction": tagged } },
+        }),
+        json!({
+            // The first load balancer of an account creates it.
+            "Sid": "CreateRoleOfLoadBalancers",
+            "Effect": "Allow",
+            "Action": "iam:CreateServiceLinkedRole",
+            "Resource": "arn:aws:iam::*:role/aws-service-role/elasticloadbalancing.amazonaws.com/*",
+            "Condition": { "StringEquals": { "iam:AWSServiceName": "elasticloadbalancing.amazonaws.com" } },
+        }),
+    ]);
+    statements
+}
+
+fn elb(actions: &[&str]) -> Vec<String> {
+    actions.iter().map(|action| format!("elasticloadbalancing:{action}")).collect()
+}
+
 /// Resources outside the cluster that the machines of a file use.
 #[derive(Debug, Default)]
 struct Used {
@@ -270,16 +334,20 @@ struct Used {
     keys: BTreeSet<String>,
     /// True if a volume has snapshots.
     snapshots: bool,
+    /// True if a machine has `tags`.
+    tags: bool,
 }
 
 impl Used {
     fn by<'p>(machines: impl Iterator<Item = &'p Properties>, volumes: impl Iterator<Item = &'p Properties>) -> Self {
         let mut used = Self::default();
         let owned = |fields: &Properties, name: &str| text(fields, name).map(str::to_owned);
+        let mut volumes: Vec<&Properties> = volumes.collect();
         for machine in machines {
+            volumes.extend(machine.get("data_volume").and_then(Field::as_map));
+            used.tags |= machine.contains_key("tags");
             used.looks.extend(has_root_disk(machine).then_some("DescribeImages"));
-            let is_spot = matches!(machine.get("spot"), Some(Field::Bool(true)));
-            used.looks.extend(is_spot.then_some("DescribeSpotInstanceRequests"));
+            used.looks.extend(is_spot(machine).then_some("DescribeSpotInstanceRequests"));
             used.roles.extend(owned(machine, "role"));
             used.keys.extend(owned(machine, "disk_key"));
             used.places.extend(text(machine, "placement_group").map(|group| format!("placement-group/{group}")));
@@ -432,7 +500,10 @@ const KINDS: &[(&str, &str, &[&str])] = &[
 #[must_use]
 pub fn of_operator(graph: &Graph) -> Value {
     let cluster = graph.cluster.name.as_str();
-    let kinds: BTreeSet<&str> = graph.resources.iter().map(|resource| resource.kind.as_str()).collect();
+    let mut kinds: BTreeSet<&str> = graph.resources.iter().map(|resource| resource.kind.as_str()).collect();
+    if kinds.contains(LOAD_BALANCER) {
+        kinds.insert("aws.SecurityGroup");
+    }
     let here = || KINDS.iter().filter(|(kind, ..)| kinds.contains(kind));
     let ours = json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } });
     let becomes_ours = json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } });
@@ -499,6 +570,24 @@ pub fn of_operator(graph: &Graph) -> Value {
             "Effect": "Allow",
             "Action": "cloudformation:DescribeStacks",
             "Resource": "arn:aws:cloudformation:*:*:stack/*",
+        }));
+    }
+    if kinds.contains(LOAD_BALANCER) {
+        // Elastic Load Balancing makes these calls with the permissions of its caller.
+        looks.extend(["DescribeAccountAttributes", "DescribeInternetGateways", "DescribeVpcs"]);
+        asked_for.extend(of_load_balancer_operator(cluster));
+    }
+    if used.tags {
+        asked_for.push(json!({
+            "Sid": "RemoveTagsOfMachines",
+            "Effect": "Allow",
+            "Action": "ec2:DeleteTags",
+            "Resource": arns("*", &["instance"]),
+            "Condition": {
+                "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster },
+                "ForAllValues:StringNotLike": { "aws:TagKeys": "kit:*" },
+                "Null": { "aws:TagKeys": "false" },
+            },
         }));
     }
     if !graph.secrets().is_empty() {

@@ -242,11 +242,18 @@ impl AwsProvider {
             Action::StartMachine { machine } => connection.start(machine, call).await,
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,
             Action::TerminateMachine { machine } => connection.terminate(machine, call).await,
-            Action::AttachVolume { volume, machine } => connection.attach(volume, machine, call).await,
+            Action::AttachVolume { volume, machine } => connection.attach(&order.address, volume, machine, call).await,
             Action::ForceDetach { volume, machine } => connection.force_detach(volume, machine, call).await,
             Action::MarkFormed { volume } => connection.note(volume, tags::FORMED, "true", call).await,
             Action::ChangeVolume { volume, properties } => connection.change_volume(volume, properties, call).await,
             Action::RetireVolume { volume } => connection.note(volume, tags::RETIRED, "true", call).await,
+            Action::ChangeTags { machines, tags } => connection.change_tags(machines, tags, call).await,
+            Action::RegisterTargets { load_balancer, machines } => {
+                connection.set_targets(load_balancer, machines, true, call).await
+            }
+            Action::DeregisterTargets { load_balancer, machines } => {
+                connection.set_targets(load_balancer, machines, false, call).await
+            }
             Action::SetAvailability { .. }
             | Action::SetRole { .. }
             | Action::SetLabels { .. }

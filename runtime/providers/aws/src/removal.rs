@@ -27,10 +27,24 @@ impl Connection {
     pub(crate) async fn remove(&self, uid: &ClusterUid, address: &Address) -> Result<(), ProviderError> {
         let resources = self.resources(uid).await.map_err(Failure::into_provider)?;
         for resource in resources.iter().filter(|resource| resource.mark.address == *address) {
+            if resource.is_load_balancer {
+                self.remove_load_balancer(&resource.id).await?;
+            }
             match resource.adopted {
                 true => self.let_go(&resource.id).await?,
                 false => self.remove_one(&resource.id).await?,
             }
+        }
+        Ok(())
+    }
+
+    /// Deletes the load balancer of a security group, with its listeners and target groups.
+    async fn remove_load_balancer(&self, group: &str) -> Result<(), ProviderError> {
+        if let Some(balancer) = self.load_balancer(group).await.map_err(Failure::into_provider)? {
+            call!(self.elb.delete_load_balancer().set_load_balancer_arn(balancer.load_balancer_arn))?;
+        }
+        for targets in self.target_groups_named(group).await.map_err(Failure::into_provider)? {
+            call!(self.elb.delete_target_group().set_target_group_arn(targets.target_group_arn))?;
         }
         Ok(())
     }

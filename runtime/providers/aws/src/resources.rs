@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use aws_sdk_ec2::types::{
-    AvailabilityMode, IpPermission, IpRange, NatGatewayState, ResourceType, Tag, UserIdGroupPair,
+    AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag, UserIdGroupPair,
 };
 use kit_graph::{Instance, Value, parse_bytes};
 use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Outcome, Token, VOLUME};
@@ -13,7 +13,8 @@ use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Outcome, Token, VO
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::guarded::{Admitted, answered, done, sent};
-use crate::references::{Known, list, text};
+use crate::load_balancers::LOAD_BALANCER;
+use crate::references::{Known, list, of_network, text};
 use crate::tags::{self, ResourceMark};
 
 /// Inputs for creating a resource.
@@ -31,10 +32,11 @@ pub(crate) struct Making<'a> {
 }
 
 /// Fields that can change while a resource is in use.
-const CHANGEABLE: [(&str, &[&str]); 3] = [
+const CHANGEABLE: [(&str, &[&str]); 4] = [
+    (LOAD_BALANCER, &["from", "listeners", "network", "subnets"]),
     ("aws.RouteTable", &["subnets"]),
     ("aws.SecurityGroup", &["allow", "inside"]),
-    (VOLUME, &["iops", "size", "snapshots", "throughput", "type"]),
+    (VOLUME, &["iops", "mount", "size", "snapshots", "throughput", "type"]),
 ];
 
 /// True if a resource can change from one configuration to another while the cluster uses it.
@@ -43,6 +45,7 @@ pub(crate) fn can_change(from: &Instance, to: &Instance) -> bool {
     let mut names = from.properties.keys().chain(to.properties.keys());
     let size = |of: &Instance| text(&of.properties, "size").and_then(|size| parse_bytes(size).ok());
     from.kind == to.kind
+        && of_network(&from.properties, "id") == of_network(&to.properties, "id")
         // EC2 cannot shrink a volume.
         && size(from) <= size(to)
         && names.all(|name| fields.contains(&name.as_str()) || from.properties.get(name) == to.properties.get(name))
@@ -53,9 +56,13 @@ impl Making<'_> {
     pub(crate) async fn make(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let resources = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
         let id = match resources.into_iter().find(|there| there.mark.address == *self.address) {
-            Some(there) if there.mark.content != *self.content => {
-                return if self.changes { self.change(&there.id, call).await } else { Err(self.is_fixed(&there.id)) };
+            // The operator corrected the file after AWS refused a part of it, such as a certificate.
+            Some(there) if there.mark.content != *self.content && !there.ready => {
+                self.change(&there.id, call).await?;
+                return self.mark_ready(&there.id, call).await;
             }
+            Some(there) if self.changes && there.ready => return self.change(&there.id, call).await,
+            Some(there) if there.mark.content != *self.content => return Err(self.is_fixed(&there.id)),
             Some(there) if there.ready => return Ok(()),
             Some(there) => there.id,
             None => self.create(call).await?,
@@ -72,9 +79,12 @@ impl Making<'_> {
     /// Changes an existing resource. Its tag is changed last, so that an interrupted change is repeated.
     async fn change(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         match self.instance.kind.as_str() {
-            "aws.SecurityGroup" => {
+            "aws.SecurityGroup" | LOAD_BALANCER => {
+                // Until the end, it has neither configuration, so that the former one can be applied again.
+                let mark = Making { content: &"changing".into(), ..*self }.mark()?;
+                done(call, self.connection.acts.create_tags().resources(id).tags(mark).send()).await?;
                 // In this order, a port with another range of addresses is never closed.
-                self.open_ports(id, call).await?;
+                self.finish(id, call).await?;
                 self.close_ports(id, call).await?;
             }
             "aws.RouteTable" => self.finish_routes(id, call).await?,
@@ -130,9 +140,9 @@ impl Making<'_> {
                 let made = sent(call, request.send()).await?;
                 id_of(made.nat_gateway.and_then(|gateway| gateway.nat_gateway_id))
             }
-            "aws.SecurityGroup" => {
-                let by_id = self.instance.properties.get("vpc_id");
-                let vpc = by_id.or_else(|| self.instance.properties.get("vpc"));
+            "aws.SecurityGroup" | LOAD_BALANCER => {
+                let fields = &self.instance.properties;
+                let vpc = fields.get("vpc_id").or_else(|| fields.get("vpc")).or_else(|| of_network(fields, "id"));
                 let vpc = self.known.id(self.connection, self.uid, vpc, "vpc").await?;
                 let request = ec2
                     .create_security_group()
@@ -215,6 +225,10 @@ impl Making<'_> {
             "aws.NatGateway" => self.is_available(id).await,
             "aws.RouteTable" => self.finish_routes(id, call).await,
             "aws.SecurityGroup" => self.open_ports(id, call).await,
+            LOAD_BALANCER => {
+                self.open_ports(id, call).await?;
+                self.apply_load_balancer(id, call).await
+            }
             "aws.Interface" => self.finish_address(id, call).await,
             _ => Ok(()),
         }
@@ -261,7 +275,11 @@ impl Making<'_> {
             Opening::of(rule, Source::Addresses(from.to_owned()))
         });
         let inside = list(properties.get("inside")).iter().map(|rule| Opening::of(rule, Source::Group(id.to_owned())));
-        outside.chain(inside).collect()
+        let clients = list(properties.get("from")).iter().filter_map(Value::as_str).flat_map(|from| {
+            let listeners = list(properties.get("listeners")).iter();
+            listeners.map(|listener| Opening::of(listener, Source::Addresses(from.to_owned())))
+        });
+        outside.chain(inside).chain(clients).collect()
     }
 
     async fn open_ports(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
@@ -346,7 +364,10 @@ impl Making<'_> {
     }
 
     fn tags(&self) -> Result<Vec<Tag>, Outcome> {
-        let mut tags = tags::of_part(self.cluster, self.address);
+        let mut tags = tags::of_resource(self.cluster, self.address, &self.instance.properties);
+        if self.instance.kind == LOAD_BALANCER {
+            tags.push(tags::tag(tags::LOAD_BALANCER, self.uid.as_str()));
+        }
         tags.push(self.mark()?);
         if self.is_whole_at_once() {
             tags.push(tags::tag(tags::READY, self.uid.as_str()));
@@ -415,7 +436,8 @@ impl Opening {
         let protocol = rule.ip_protocol().unwrap_or_default();
         let has_ports = ["tcp", "udp"].contains(&protocol);
         let ports = rule.from_port().zip(rule.to_port()).filter(|_| has_ports);
-        let addresses = rule.ip_ranges().iter().filter_map(|range| range.cidr_ip()).map(str::to_owned);
+        let ipv6 = rule.ipv6_ranges().iter().filter_map(|range| range.cidr_ipv6());
+        let addresses = rule.ip_ranges().iter().filter_map(|range| range.cidr_ip()).chain(ipv6).map(str::to_owned);
         let groups = rule.user_id_group_pairs().iter().filter_map(|pair| pair.group_id()).map(str::to_owned);
         let sources = addresses.map(Source::Addresses).chain(groups.map(Source::Group));
         sources.map(|from| Self { protocol: protocol.to_owned(), ports, from }).collect()
@@ -426,6 +448,9 @@ impl Opening {
         let (first, last) = self.ports.unwrap_or_default();
         let rule = IpPermission::builder().ip_protocol(&self.protocol).from_port(first).to_port(last);
         match &self.from {
+            Source::Addresses(range) if range.contains(':') => {
+                rule.ipv6_ranges(Ipv6Range::builder().cidr_ipv6(range).build())
+            }
             Source::Addresses(range) => rule.ip_ranges(IpRange::builder().cidr_ip(range).build()),
             Source::Group(id) => rule.user_id_group_pairs(UserIdGroupPair::builder().group_id(id).build()),
         }
@@ -433,6 +458,6 @@ impl Opening {
     }
 }
 
-fn id_of(id: Option<String>) -> Result<String, Outcome> {
+pub(crate) fn id_of(id: Option<String>) -> Result<String, Outcome> {
     id.ok_or_else(|| Outcome::Unknown("the answer of EC2 has no ID".to_owned()))
 }

@@ -25,6 +25,8 @@ pub(crate) struct Subnet {
     /// Its availability zone.
     pub(crate) zone: String,
     pub(crate) cidr: Ipv4Net,
+    /// True if it also has IPv6 addresses.
+    pub(crate) has_ipv6: bool,
     /// True if Kit created it, and may change it.
     pub(crate) is_kits: bool,
 }
@@ -91,10 +93,12 @@ impl Connection {
     }
 }
 
-/// Converts a subnet. None without IPv4 addresses.
+/// Converts a subnet. None without IPv4 addresses, or if it is not for machines.
 fn of(subnet: &ec2::Subnet) -> Option<Subnet> {
     let tags = tags::by_name(subnet.tags());
-    Some(Subnet {
+    let mut ipv6 = subnet.ipv6_cidr_block_association_set().iter().filter_map(|it| it.ipv6_cidr_block_state()?.state());
+    (!tags.contains_key(tags::NO_MACHINES)).then_some(Subnet {
+        has_ipv6: ipv6.any(|state| *state == ec2::SubnetCidrBlockStateCode::Associated),
         id: subnet.subnet_id()?.to_owned(),
         zone: subnet.availability_zone()?.to_owned(),
         cidr: subnet.cidr_block()?.parse().ok()?,
@@ -122,6 +126,7 @@ pub(crate) fn declared<'f>(spec: &'f Spec, described: &'f Properties, ip: Option
             let is_in_network = |resource: &&ResourceSpec| {
                 let vpc = resource.instance.properties.get("vpc");
                 resource.instance.kind == "aws.Subnet"
+                    && tags::has_machines(&resource.instance.properties)
                     && matches!((network, vpc), (Some(Value::Ref(id)), Some(Value::Ref(vpc)))
                         if id.strip_suffix(".id") == Some(vpc.as_str()))
             };
@@ -158,6 +163,7 @@ mod tests {
             zone: zone.to_owned(),
             cidr: "10.0.0.0/24".parse().unwrap(),
             is_kits: true,
+            has_ipv6: false,
         };
         let zone_of = |slot: u32| {
             let mut subnets = ["a", "b", "c"].map(subnet);

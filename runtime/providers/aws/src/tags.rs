@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use aws_sdk_ec2::types::{ResourceType, Tag, TagSpecification};
-use kit_graph::Value;
+use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterUid, ContentHash, Generation, OwnershipTags, Token};
 
 /// The cluster's name, for people and for the conditions of IAM policies.
@@ -35,6 +35,10 @@ pub(crate) const RESOURCE: &str = "kit:resource";
 pub(crate) const READY: &str = "kit:ready";
 /// On a resource: Kit did not create it, and does not delete it. Its value is the cluster's ID.
 pub(crate) const ADOPTED: &str = "kit:adopted";
+/// On a security group: it belongs to a load balancer. Its value is the cluster's ID.
+pub(crate) const LOAD_BALANCER: &str = "kit:load-balancer";
+/// On a subnet: Kit creates no machines in it.
+pub(crate) const NO_MACHINES: &str = "kit:no-machines";
 
 /// The name that the AWS console shows.
 pub(crate) const NAME: &str = "Name";
@@ -57,6 +61,18 @@ pub(crate) fn specification(kind: ResourceType, tags: Vec<Tag>) -> TagSpecificat
 /// Returns the tags of a resource that belongs to `address` and is not listed by itself.
 pub(crate) fn of_part(cluster: &str, address: &Address) -> Vec<Tag> {
     vec![tag(CLUSTER, cluster), tag(ADDRESS, address.as_str()), tag(NAME, format!("{cluster} {address}"))]
+}
+
+/// Returns the tags of a declared resource with these fields, without [`RESOURCE`] and [`READY`].
+pub(crate) fn of_resource(cluster: &str, address: &Address, fields: &Properties) -> Vec<Tag> {
+    let mut tags = of_part(cluster, address);
+    tags.extend((!has_machines(fields)).then(|| tag(NO_MACHINES, "true")));
+    tags
+}
+
+/// False for the fields of a subnet that is not for machines.
+pub(crate) fn has_machines(fields: &Properties) -> bool {
+    fields.get("machines") != Some(&Value::Bool(false))
 }
 
 /// Returns the ownership tags for `marks`, with the hash of the request.

@@ -188,6 +188,8 @@ mod tests {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         };
         let script = UserData { boot: &boot, program: None, managers: &[], setup: None, revision: Some(&revision) }

@@ -20,6 +20,9 @@ use crate::tags::{self, Tags};
 /// Device name for attaching a volume. EC2 requires one, but no machine uses it.
 pub(crate) const DEVICE: &str = "/dev/sdf";
 
+/// Device name of a member's data volume.
+pub(crate) const DATA_DEVICE: &str = "/dev/sdg";
+
 const GIB: u64 = 1 << 30;
 
 /// A member's volume.
@@ -157,13 +160,16 @@ fn first_kept(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<OfMember> {
 }
 
 impl Connection {
+    /// Attaches the volume with this address.
     pub(crate) async fn attach(
         &self,
+        address: &Address,
         volume: &VolumeId,
         machine: &MachineId,
         call: &mut Admitted<'_>,
     ) -> Result<(), Outcome> {
-        let attach = self.acts.attach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).device(DEVICE);
+        let device = if address.owner().is_some() { DATA_DEVICE } else { DEVICE };
+        let attach = self.acts.attach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).device(device);
         match answered(call, attach.send()).await? {
             Ok(_) => Ok(()),
             // An earlier attempt may have attached it to this machine.

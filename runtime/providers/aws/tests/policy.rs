@@ -14,7 +14,7 @@ use kit_model::{
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
-use world::{World, by_hand, create, elastic_ip_by_hand, instance, lab, provider_of, spec, until};
+use world::{World, by_hand, change, create, elastic_ip_by_hand, instance, lab, provider_of, spec, until};
 
 /// Runs one test at a time, because all tests share the log of API calls.
 static TURN: Mutex<()> = Mutex::const_new(());
@@ -43,6 +43,15 @@ fn asked_for() -> BTreeSet<String> {
         }
         if has("IamInstanceProfile.") {
             asked.insert("iam:PassRole".to_owned());
+        }
+        if action == "elasticloadbalancing:CreateLoadBalancer" {
+            let implied = [
+                "elasticloadbalancing:AddTags",
+                "iam:CreateServiceLinkedRole",
+                "ec2:DescribeAccountAttributes",
+                "ec2:DescribeVpcs",
+            ];
+            asked.extend(implied.map(str::to_owned));
         }
         if action == "iam:CreateRole" {
             asked.insert("iam:TagRole".to_owned());
@@ -98,6 +107,9 @@ async fn managers_policy_matches_calls() {
     let mut volume = (*world.volume()).clone();
     volume.insert("snapshots".to_owned(), kit_graph::Value::Bool(true));
     spec.members.get_mut(&"a.m1".into()).expect("a member").volume = Some(Arc::new(volume));
+    let load_balancer = world.add_load_balancer().await;
+    spec.resources
+        .push(kit_model::ResourceSpec { instance: world.load_balancer("a", "[]"), ..spec.resources[0].clone() });
     world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
     world.provider.ready_anchor(&spec).await.expect("ready");
     // A new provider, like in another process, without the cache of the operator's.
@@ -115,6 +127,9 @@ async fn managers_policy_matches_calls() {
     let request = world.request("workers.1", 1, None);
     done(&world, Action::CreateMachine(Arc::new(request))).await;
     let machine = in_state(&world, &"workers.1".into(), MachineState::Running).await;
+    let machines = vec![machine.clone()];
+    done(&world, Action::RegisterTargets { load_balancer: load_balancer.clone(), machines: machines.clone() }).await;
+    done(&world, Action::DeregisterTargets { load_balancer, machines }).await;
     done(&world, Action::RebootMachine { machine: machine.clone() }).await;
     lab(&format!("impair/{machine}"), None);
     done(&world, Action::RebootMachine { machine }).await;
@@ -158,10 +173,15 @@ async fn operator_policy_matches_calls() {
     let (address, firewall) = things.iter().find(|(_, made)| made.kind == "aws.SecurityGroup").expect("a firewall");
     let mut firewall = (**firewall).clone();
     firewall.properties.remove("inside");
-    let (instance, address) = (Arc::new(firewall), address.clone());
-    let changed =
-        Action::CreateResource { address, instance, content: "other".into(), changes: true, token: "change".into() };
-    done(&world, changed).await;
+    done(&world, change(address.as_str(), Arc::new(firewall))).await;
+    world.add_load_balancer().await;
+    world.add_public_subnet("b").await;
+    let web = world.load_balancer("ab", r#"[{"port": 80, "target_port": 8080}]"#);
+    done(&world, change("web", Arc::clone(&web))).await;
+    for address in ["web", "a", "b"] {
+        world.provider.remove_resource(&world.uid, &address.into()).await.expect("removed");
+    }
+    things.push(("web".into(), web));
     world.provider.check_machines(&[world.request("managers.m1", 1, None)]).await.expect("it can be created");
     let volume = life_of_a_member(&world, "managers.m1").await;
     let properties = Arc::new([("size".to_owned(), "2GiB".into())].into_iter().collect());

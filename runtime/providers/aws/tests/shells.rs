@@ -39,6 +39,8 @@ fn document() -> BootDocument {
         new_node: false,
         data: None,
         disk: None,
+        data_disk: None,
+        spot: false,
         entry: None,
     }
 }

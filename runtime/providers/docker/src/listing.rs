@@ -84,6 +84,7 @@ fn inventory(
         unclear: Vec::new(),
         strong: true,
         ending: BTreeSet::new(),
+        load_balancers: [].into(),
         snapshots: std::collections::BTreeMap::new(),
         details: details.collect(),
         at,

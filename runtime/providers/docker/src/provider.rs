@@ -206,9 +206,13 @@ impl DockerProvider {
             Action::ForceDetach { volume, machine } => engine.force_detach(uid, volume, machine).await,
             Action::MarkFormed { volume } => engine.note(uid, volume, FORMED, call).await,
             Action::RetireVolume { volume } => engine.note(uid, volume, RETIRED, call).await,
-            Action::ChangeVolume { .. } | Action::TakeSnapshot { .. } => {
-                let why = "Docker volumes cannot change, and have no snapshots".to_owned();
-                Err(refused(ErrorClass::Fatal, "PlainVolume", why))
+            Action::ChangeVolume { .. }
+            | Action::TakeSnapshot { .. }
+            | Action::ChangeTags { .. }
+            | Action::RegisterTargets { .. }
+            | Action::DeregisterTargets { .. } => {
+                let why = "Docker has no snapshots and no load balancers, and cannot change volumes or tags".to_owned();
+                Err(refused(ErrorClass::Fatal, "Unsupported", why))
             }
             Action::SetAvailability { .. }
             | Action::SetRole { .. }

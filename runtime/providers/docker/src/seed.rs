@@ -142,6 +142,8 @@ mod tests {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         };
         let directory = tempfile::tempdir().unwrap();

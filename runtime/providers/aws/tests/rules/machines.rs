@@ -225,3 +225,18 @@ async fn label_replaces_name_tag() {
         assert!(params.values().any(|value| value.as_str() == Some(label)), "{params:?}");
     }
 }
+
+#[tokio::test]
+async fn tags_change_while_the_machine_runs() {
+    let Some((world, _turn)) = turn().await else { return };
+    let machine = crate::running(&world, "a.m1", 1).await;
+    for tags in [[("team", Some("a")), ("cost", Some("1"))], [("team", Some("b")), ("cost", None)]] {
+        let tags = tags.map(|(name, value)| (name.to_owned(), value.map(str::to_owned))).into();
+        assert_eq!(world.call(Action::ChangeTags { machines: vec![machine.clone()], tags }).await, Outcome::Done);
+    }
+    let tags = crate::world::by_hand(&format!(
+        "tags = ec2.describe_instances(InstanceIds=['{machine}'])['Reservations'][0]['Instances'][0]['Tags']
+print(*[tag['Key'] + '=' + tag['Value'] for tag in tags if tag['Key'] in ('team', 'cost', 'kit:address')])"
+    ));
+    assert_eq!(tags, ["kit:address=a.m1", "team=b"]);
+}

@@ -3,6 +3,7 @@
 mod addresses;
 mod anchor;
 mod interfaces;
+mod load_balancers;
 mod machines;
 mod networks;
 mod volumes;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kit_graph::{Instance, Value};
 use kit_model::{Action, Address, ErrorClass, Outcome, Provider as _};
 
-use crate::world::{World, by_hand, create, instance, reference};
+use crate::world::{World, by_hand, change, create, instance, reference};
 use crate::{changes, class, fault, running, turn};
 
 /// Creates the subnet 10.N.`number`.0/24 in a zone.
@@ -153,4 +153,28 @@ async fn machines_are_compared_with_offers() {
     assert!(gone.contains("ami-00000000000000bad"), "{gone}");
     let small = check(&[("disk", "1GiB".into())]).await.expect_err("the image is larger");
     assert!(small.contains("its disk has 1 GiB"), "{small}");
+}
+
+#[tokio::test]
+async fn ipv6_is_used_where_the_subnet_has_it() {
+    let Some((world, _turn)) = turn().await else { return };
+    let ours = format!("Filters=[dict(Name='tag:kit:cluster', Values=['{}'])]", world.cluster);
+    by_hand(&format!(
+        "lan = ec2.describe_subnets({ours})['Subnets'][0]
+block = ec2.associate_vpc_cidr_block(VpcId=lan['VpcId'], AmazonProvidedIpv6CidrBlock=True)['Ipv6CidrBlockAssociation']
+ec2.associate_subnet_cidr_block(SubnetId=lan['SubnetId'], Ipv6CidrBlock=block['Ipv6CidrBlock'].replace('/56', '/64'))"
+    ));
+    running(&world, "a.m1", 1).await;
+    let launch = changes().into_iter().find(|call| call["action"] == "RunInstances").expect("launched");
+    assert_eq!(launch["params"]["NetworkInterface.1.Ipv6AddressCount"], "1");
+    for from in ["2001:db8:1::/48", "2001:db8:2::/48"] {
+        let allow = serde_json::from_str(&format!(r#"[{{"port": 22, "from": "{from}"}}]"#)).expect("rules");
+        let firewall = instance("aws.SecurityGroup", &[("allow", allow)]);
+        assert_eq!(world.call(change("net.firewall", firewall)).await, Outcome::Done);
+    }
+    let open = by_hand(&format!(
+        "rules = ec2.describe_security_groups({ours})['SecurityGroups'][0]['IpPermissions']
+print(*[one['CidrIpv6'] for rule in rules for one in rule['Ipv6Ranges']])"
+    ));
+    assert_eq!(open, ["2001:db8:2::/48"]);
 }

@@ -100,6 +100,12 @@ pub fn create(uid: &ClusterUid, address: &Address, instance: Arc<Instance>) -> A
     Action::CreateResource { address: address.clone(), instance, content: "content".into(), changes: false, token }
 }
 
+/// Returns the request that changes a resource.
+pub fn change(address: &str, instance: Arc<Instance>) -> Action {
+    let content = ContentHash::of(&[format!("{instance:?}").as_bytes()]);
+    Action::CreateResource { address: address.into(), instance, content, changes: true, token: "change".into() }
+}
+
 /// Repeats the listing until `see` returns a value.
 pub async fn until<T>(world: &World, what: &str, see: impl Fn(&Inventory) -> Option<T>) -> T {
     for _ in 0..LOOKS {
@@ -130,7 +136,7 @@ pub fn network_by_hand(world: &World) -> [String; 3] {
     let [vpc, subnet] = world.cidrs();
     let made = by_hand(&format!(
         "vpc = ec2.create_vpc(CidrBlock='{vpc}')['Vpc']['VpcId']
-lan = ec2.create_subnet(VpcId=vpc, CidrBlock='{subnet}')['Subnet']['SubnetId']
+lan = ec2.create_subnet(VpcId=vpc, CidrBlock='{subnet}', AvailabilityZone='us-east-1a')['Subnet']['SubnetId']
 way = ec2.create_internet_gateway()['InternetGateway']['InternetGatewayId']
 ec2.attach_internet_gateway(VpcId=vpc, InternetGatewayId=way)
 print(vpc, lan, way)"
@@ -234,7 +240,7 @@ impl World {
         let [cidr, subnet] = self.cidrs().map(|cidr| Value::from(cidr.as_str()));
         vec![
             ("net.vpc".into(), instance("aws.Vpc", &[("cidr", cidr)])),
-            ("net.lan".into(), instance("aws.Subnet", &[vpc(), ("cidr", subnet)])),
+            ("net.lan".into(), instance("aws.Subnet", &[vpc(), ("cidr", subnet), ("zone", "us-east-1a".into())])),
             ("net.gateway".into(), instance("aws.InternetGateway", &[vpc()])),
             (
                 "net.routes".into(),
@@ -266,6 +272,38 @@ impl World {
         let ip = self.ip(number).to_string();
         let fields = [("network", self.place()), ("ip", ip.as_str().into()), ("elastic_ip", elastic_ip.into())];
         instance("aws.Interface", &fields)
+    }
+
+    /// Creates a subnet for load balancers in the zone with this letter. Machines are in `a`.
+    pub async fn add_public_subnet(&self, zone: &str) {
+        let (cidr, name) =
+            (format!("10.{}.{}.0/24", 100 + self.network, zone.as_bytes()[0]), format!("us-east-1{zone}"));
+        let fields = [
+            ("vpc", reference("net.vpc")),
+            ("cidr", cidr.as_str().into()),
+            ("zone", name.as_str().into()),
+            ("machines", Value::Bool(false)),
+        ];
+        assert_eq!(self.call(create(&self.uid, &zone.into(), instance("aws.Subnet", &fields))).await, Outcome::Done);
+    }
+
+    /// Returns a load balancer in the public subnets with these letters. `listeners` is JSON.
+    pub fn load_balancer(&self, zones: &str, listeners: &str) -> Arc<Instance> {
+        let fields = [
+            ("network", self.place()),
+            ("subnets", Value::List(zones.chars().map(|zone| reference(&format!("{zone}.id"))).collect())),
+            ("from", Value::List(vec!["0.0.0.0/0".into()])),
+            ("listeners", serde_json::from_str(listeners).expect("listeners")),
+        ];
+        instance("aws.LoadBalancer", &fields)
+    }
+
+    /// Creates the load balancer `web` with the ports 80 and 81, and returns its ID.
+    pub async fn add_load_balancer(&self) -> kit_model::ResourceId {
+        self.add_public_subnet("a").await;
+        let web = self.load_balancer("a", r#"[{"port": 80, "target_port": 8080}, {"port": 81, "target_port": 8081}]"#);
+        assert_eq!(self.call(create(&self.uid, &"web".into(), web)).await, Outcome::Done);
+        self.list().await.load_balancers[&"web".into()].id.clone()
     }
 
     /// Returns the `network` field of machines and interfaces.
@@ -344,6 +382,8 @@ impl World {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         };
         let content = ContentHash::from("content");

@@ -145,6 +145,8 @@ impl World {
             new_node: false,
             data: None,
             disk: None,
+            data_disk: None,
+            spot: false,
             entry: None,
         };
         let content = ContentHash::from("content");

@@ -122,6 +122,7 @@ impl SimCloud {
             unclear: Vec::new(),
             strong: self.settings.strong_listings,
             ending: BTreeSet::new(),
+            load_balancers: BTreeMap::new(),
             snapshots: self.last_snapshots(uid, at),
             details: self.details(uid, at),
             at,

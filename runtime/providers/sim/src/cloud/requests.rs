@@ -168,6 +168,7 @@ impl SimCloud {
                 Some(resource) if self.now_ms >= resource.ready_ms => {
                     let fields = &resource.instance.properties;
                     let text = fields.get("subnet").or_else(|| fields.get("cidr")).and_then(Value::as_str);
+                    let text = text.filter(|_| fields.get("machines") != Some(&Value::Bool(false)));
                     if let Some(net) = text.and_then(|text| text.parse::<IpNet>().ok()) {
                         subnet = Some((resource.address.clone(), net));
                         network = Some(self.network_around(resource).address.clone());

@@ -1,0 +1,94 @@
+//! Targets of load balancers. A machine is registered once it is healthy, and deregistered before a planned termination.
+//!
+//! The load balancer's own health checks handle machines that fail. Each wait has a limit, and no repair waits.
+
+use kit_model::{Action, Address, Condition, LoadBalancer, Machine, MachineId, MachineState, TargetState};
+
+use super::member::is_former;
+use super::{MemberContext, Planner, StepResult};
+
+/// Maximum time for a deregistration, from the start of the operation.
+const DEREGISTER_MS: u64 = 180_000;
+
+/// Maximum time for the first health checks of a target. A Network Load Balancer takes minutes to register one.
+const REGISTER_MS: u64 = 300_000;
+
+/// Number of machines in one request.
+const MAX_TARGETS: usize = 200;
+
+impl<'s> Planner<'s> {
+    /// Registers and deregisters machines of the cluster. Other targets are unmanaged, and stay.
+    pub(super) fn update_targets(&mut self) {
+        let balancers = self.input.inventory.load_balancers.iter();
+        for (address, balancer) in balancers.filter(|(_, balancer)| balancer.error.is_none()) {
+            let result = self.update_targets_of(address, balancer);
+            self.report(address, result);
+        }
+    }
+
+    fn update_targets_of(&mut self, address: &Address, balancer: &LoadBalancer) -> StepResult {
+        let input = self.input;
+        let is_wanted = |it: &Machine| input.spec.is_target_of(&it.marks.address, address) && !self.is_leaving(it);
+        let select = |is_due: &dyn Fn(&Machine) -> bool| -> Vec<MachineId> {
+            input.inventory.machines.iter().filter(|it| is_due(it)).take(MAX_TARGETS).map(|it| it.id.clone()).collect()
+        };
+        let leaving = select(&|it| {
+            !is_wanted(it) && balancer.targets.get(&it.id).is_some_and(|state| *state != TargetState::Draining)
+        });
+        let new = select(&|it| {
+            is_wanted(it) && !balancer.is_registered(&it.id) && input.observed.is_healthy(&it.marks.address)
+        });
+        let load_balancer = balancer.id.clone();
+        // Deregistrations first: a load balancer with the maximum number of targets refuses new ones.
+        if !leaving.is_empty() {
+            let action = Action::DeregisterTargets { load_balancer, machines: leaving };
+            self.send(address, action, "machines are leaving")
+        } else if !new.is_empty() {
+            self.send(address, Action::RegisterTargets { load_balancer, machines: new }, "machines are ready")
+        } else {
+            Ok(())
+        }
+    }
+
+    /// True if a machine is terminated, or will be soon.
+    fn is_leaving(&self, machine: &Machine) -> bool {
+        let operation = self.update.state().operations.get(&machine.marks.address);
+        matches!(machine.state, MachineState::ShuttingDown | MachineState::Terminated)
+            || self.input.inventory.ending.contains(&machine.id)
+            || operation.is_some_and(|it| is_former(it, machine) || it.pending_termination.contains(&machine.id))
+    }
+
+    /// Checks that no load balancer has connections to the machine of an open operation.
+    pub(super) fn check_deregistered(&self, it: &MemberContext<'s>) -> StepResult {
+        let input = self.input;
+        let left_ms = DEREGISTER_MS.saturating_sub(input.reconcile_state.operation_for(&it.address, input.now));
+        for (address, balancer) in &input.inventory.load_balancers {
+            let is_target = match balancer.error {
+                Some(_) => input.spec.is_target_of(&it.address, address),
+                None => it.observed.live().any(|machine| balancer.targets.contains_key(&machine.id)),
+            };
+            if is_target && left_ms > 0 {
+                return Err(Condition::LeavingLoadBalancer { load_balancer: address.clone(), left_ms });
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks that the new machine of an update gets connections, before the next machine is deregistered.
+    pub(super) fn check_registered(&self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
+        let input = self.input;
+        let left_ms = REGISTER_MS.saturating_sub(input.reconcile_state.healthy_for(&it.address, input.now));
+        for (address, balancer) in &input.inventory.load_balancers {
+            let is_done = match balancer.targets.get(&machine.id) {
+                Some(TargetState::Healthy) => true,
+                // Without any healthy target, no service is deployed.
+                Some(TargetState::Unhealthy) => balancer.healthy() == 0,
+                _ => false,
+            };
+            if !is_done && left_ms > 0 && input.spec.is_target_of(&it.address, address) {
+                return Err(Condition::JoiningLoadBalancer { load_balancer: address.clone(), left_ms });
+            }
+        }
+        Ok(())
+    }
+}

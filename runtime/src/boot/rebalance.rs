@@ -1,0 +1,57 @@
+//! Rebalance recommendations of a spot instance. EC2 shows them only to the instance, so it reports them to the Swarm leader.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use kit_model::BootFinding;
+use tokio::time::sleep;
+
+use super::join::Entering;
+use super::{BootPlaces, Machine, document_of};
+use crate::codes;
+use crate::error::OperatorError;
+use crate::services::Service;
+
+/// Name of the service with `kitc boot --rebalance`.
+const SERVICE: &str = "kit-rebalance";
+
+/// Interval of checks. Source: "EC2 instance rebalance recommendations" in the EC2 User Guide.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
+
+/// Interval of accepted reports. The leader keeps one for two minutes, and lists the machines for each.
+const REPORT_EVERY: Duration = Duration::from_secs(60);
+
+impl Machine<'_> {
+    /// Starts the service on a spot instance. The machine also works without it.
+    pub(super) async fn watch_rebalance(&mut self) {
+        if !self.document.spot || self.document.entry.is_none() {
+            return;
+        }
+        let [program, document] = [&self.places.program, &self.places.document].map(|path| path.display().to_string());
+        let command = vec![program, "boot".to_owned(), "--rebalance".to_owned(), document];
+        let service = Service { name: SERVICE, description: "Kit reports rebalance recommendations", command };
+        match self.services.keep(&service).await {
+            Ok(true) => self.steps.did("boot-units", format!("{SERVICE}.service reports rebalance recommendations")),
+            Ok(false) => {}
+            Err(why) => self.steps.warn("boot-units", format!("cannot start {SERVICE}.service: {why}")),
+        }
+    }
+}
+
+/// Waits for a rebalance recommendation, then reports it until the machine is terminated.
+///
+/// # Errors
+/// If this machine has no boot document or no join ticket.
+pub async fn report_rebalance(places: &BootPlaces) -> Result<Infallible, OperatorError> {
+    let document = document_of(places)?;
+    let managers = Entering::of(&document, &places.document)?
+        .ok_or_else(|| OperatorError::new(codes::BAD_BOOT_DOCUMENT, "this machine has no join ticket"))?;
+    #[cfg(feature = "aws")]
+    kit_aws::rebalance_recommendation(CHECK_EVERY).await;
+    #[cfg(not(feature = "aws"))]
+    std::future::pending::<()>().await;
+    loop {
+        let is_accepted = managers.tell(&BootFinding::Rebalance(document.generation)).await;
+        sleep(if is_accepted { REPORT_EVERY } else { CHECK_EVERY }).await;
+    }
+}
