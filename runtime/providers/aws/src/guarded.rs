@@ -63,34 +63,39 @@ impl<'a> Admitted<'a> {
 ///
 /// # Errors
 /// The outcome of the call. [`Outcome::Done`] if there was nothing to do.
-pub(crate) async fn sent<T, E>(
+pub(crate) fn sent<T, E>(
     call: &mut Admitted<'_>,
     sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-) -> Result<T, Outcome>
+) -> impl Future<Output = Result<T, Outcome>>
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
-    answered(call, sending).await?.map_err(Failure::into_outcome)
+    // The SDK's futures are large, and each `async fn` that took one would add a copy of it to the stack.
+    let sending = Box::pin(sending);
+    async move { answered(call, sending).await?.map_err(Failure::into_outcome) }
 }
 
 /// Sends a request once, and returns the error of AWS.
 ///
 /// # Errors
 /// If it was not sent.
-pub(crate) async fn answered<T, E>(
+pub(crate) fn answered<T, E>(
     call: &mut Admitted<'_>,
     sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-) -> Result<Result<T, Failure>, Outcome>
+) -> impl Future<Output = Result<Result<T, Failure>, Outcome>>
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
-    match send_guarded(call, sending).await? {
-        Attempt::Sent(answer) => Ok(answer.map_err(|error| Failure::of(&error))),
-        // For example without credentials: nothing was sent.
-        Attempt::NotSent(answer) => match answer {
-            Ok(_) => Err(Outcome::Unknown("got an answer to a request that was not sent".to_owned())),
-            Err(error) => Err(call.unsent(Failure::of(&error).before_sending())),
-        },
+    let sending = Box::pin(sending);
+    async move {
+        match send_guarded(call, sending).await? {
+            Attempt::Sent(answer) => Ok(answer.map_err(|error| Failure::of(&error))),
+            // For example without credentials: nothing was sent.
+            Attempt::NotSent(answer) => match answer {
+                Ok(_) => Err(Outcome::Unknown("got an answer to a request that was not sent".to_owned())),
+                Err(error) => Err(call.unsent(Failure::of(&error).before_sending())),
+            },
+        }
     }
 }
 
@@ -98,16 +103,19 @@ where
 ///
 /// # Errors
 /// The outcome of the call.
-pub(crate) async fn done<T, E>(
+pub(crate) fn done<T, E>(
     call: &mut Admitted<'_>,
     sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
-) -> Result<(), Outcome>
+) -> impl Future<Output = Result<(), Outcome>>
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
-    match sent(call, sending).await {
-        Ok(_) | Err(Outcome::Done) => Ok(()),
-        Err(outcome) => Err(outcome),
+    let sending = Box::pin(sending);
+    async move {
+        match sent(call, sending).await {
+            Ok(_) | Err(Outcome::Done) => Ok(()),
+            Err(outcome) => Err(outcome),
+        }
     }
 }
 
