@@ -104,7 +104,7 @@ pub(crate) struct Apply {
     pace: Option<u32>,
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     parse_duration_ms(text).map(Duration::from_millis).map_err(|wrong| wrong.to_string())
 }
 

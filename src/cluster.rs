@@ -212,6 +212,11 @@ impl Place {
         }
     }
 
+    /// Returns the value of `--via`.
+    pub(crate) fn via(&self) -> Option<&str> {
+        self.via.as_deref()
+    }
+
     /// Returns the directory for the state of clusters.
     pub(crate) fn clusters(&self) -> &Path {
         &self.state_dir
@@ -300,7 +305,7 @@ impl Place {
     }
 
     /// Returns the file that `cluster` was changed with last from this machine, if it still exists.
-    fn remembered_file(&self, cluster: &str) -> Option<PathBuf> {
+    pub(crate) fn remembered_file(&self, cluster: &str) -> Option<PathBuf> {
         let path = kit_runtime::directory_of(cluster, &self.state_dir).join(CLUSTER_FILE);
         let file = PathBuf::from(std::fs::read_to_string(path).ok()?);
         let here = std::env::current_dir().ok()?;

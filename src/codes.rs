@@ -31,6 +31,8 @@ codes! {
     SECRET_UNREADABLE = "KIT0015", "secret cannot be read";
     NOT_KEPT = "KIT0016", "unknown parameter to unset";
     SECRET_NOT_KEPT = "KIT0017", "secret must be given again";
+    NOT_SCALED = "KIT0018", "group cannot be scaled";
+    NO_LOGIN = "KIT0019", "cannot log in to the machine";
 
     NO_FILE_TO_FIX = "KIT0020", "standard input cannot be fixed in place";
     TOO_MANY_FILES = "KIT0023", "directory cannot be searched";

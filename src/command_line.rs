@@ -94,6 +94,21 @@ pub(crate) enum Command {
     /// End a pause, or retry after repeated failures
     Resume(Deferred<crate::resume::Resume>),
 
+    /// Change the number of machines in a group
+    Scale(Deferred<crate::scale::Scale>),
+
+    /// Move the tasks of a node to other nodes, and give it no new ones
+    Drain(Deferred<crate::drain::Drain>),
+
+    /// Open a shell on a machine, or run a command there
+    Ssh(Deferred<crate::ssh::Ssh>),
+
+    /// Show the logs of Kit, Docker and the setup on a machine
+    Logs(Deferred<crate::ssh::Logs>),
+
+    /// Print the running machines as a dynamic inventory for Ansible
+    Inventory(Deferred<crate::inventory::Inventory>),
+
     /// Replace a machine, although it is up to date
     Replace(Deferred<crate::replace::Replace>),
 
@@ -146,14 +161,9 @@ const GROUPS: &[(&str, &[&str])] = &[
             "explain",
         ],
     ),
-    (
-        "Clusters",
-        &[
-            "plan", "apply", "commit", "rollback", "pause", "resume", "replace", "restore", "recover", "upgrade",
-            "destroy",
-        ],
-    ),
-    ("Status", &["status", "history", "events"]),
+    ("Clusters", &["plan", "apply", "commit", "scale", "rollback", "pause", "resume", "recover", "upgrade", "destroy"]),
+    ("Machines", &["drain", "replace", "restore", "ssh", "logs"]),
+    ("Status", &["status", "history", "events", "inventory"]),
     ("Simulation", &["simulate", "sim"]),
     ("Other", &["boot", "lsp", "completions"]),
 ];

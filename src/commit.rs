@@ -27,21 +27,21 @@ use crate::{confirm, plan};
 `kitc apply FILE` creates or changes a cluster and waits until it is up to date.")]
 pub(crate) struct Commit {
     #[command(flatten)]
-    input: Input,
+    pub(crate) input: Input,
 
     #[command(flatten)]
-    place: Place,
+    pub(crate) place: Place,
 
     #[command(flatten)]
-    keep: Keep,
+    pub(crate) keep: Keep,
 
     /// Fail unless this revision is committed now; the first digits of its hash are enough
     #[arg(long, value_name = "REVISION")]
-    base: Option<String>,
+    pub(crate) base: Option<String>,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
-    yes: bool,
+    pub(crate) yes: bool,
 }
 
 impl Commit {

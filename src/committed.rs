@@ -114,6 +114,11 @@ impl Served {
         }
     }
 
+    /// Returns true if this is the committed revision.
+    pub(crate) fn is_committed(&self) -> bool {
+        self.kept_from.as_ref().is_some_and(|committed| committed.as_str() == self.graph.hash)
+    }
+
     /// Fails if the plan has another base than the revision that values were kept from: they would undo the changes in between.
     pub(crate) fn must_be_over_the_same(&self, planned: &DryRun) -> Result<(), Failure> {
         let Some(base) = planned.base.as_ref().filter(|base| self.kept_from.as_ref() != Some(base)) else {

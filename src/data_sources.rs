@@ -12,7 +12,9 @@ use kit_runtime::VarsSource;
 use kit_sim::SimSource;
 
 use crate::codes;
-use crate::metadata::sources::{DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, query};
+use crate::metadata::sources::{
+    DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, query,
+};
 use crate::timestamp::now_rfc3339;
 
 /// Answers of data sources by their keys, or an error for each one without an answer.
@@ -39,7 +41,7 @@ pub(crate) struct Asked {
 }
 
 /// Sources that need no network.
-const OFFLINE: [&str; 4] = ["env", "file", "sim", "vars"];
+const OFFLINE: [&str; 5] = ["env", "file", "sim", "terraform", "vars"];
 
 /// Name of the source of placeholders.
 pub(crate) const PLACEHOLDER: &str = "a placeholder";
@@ -65,6 +67,7 @@ impl Asker {
                 Arc::new(EnvSource),
                 Arc::new(FileSource::new(directory)),
                 Arc::new(HttpSource::default()),
+                Arc::new(TerraformSource { directory: directory.to_owned() }),
                 Arc::new(VarsSource::new(clusters)),
                 Arc::new(DockerSource { default_socket: kit_runtime::engine_socket().map_err(|why| why.to_string()) }),
             ],
@@ -167,6 +170,12 @@ fn read(lookup: &Lookup, asked: Result<MetadataAnswer, MetadataError>) -> Result
             Ok(Answer { value: ParamValue::Text(text), by, span: None, parts: None })
         }
         Ok(MetadataAnswer { value: MetadataValue::Data(value), by }) => Ok(Answer { by, ..Answer::from(value) }),
+        Ok(MetadataAnswer { value: MetadataValue::Secret(text), by }) if lookup.secret => {
+            read(lookup, Ok(MetadataAnswer::text(text.expose(), by)))
+        }
+        Ok(MetadataAnswer { value: MetadataValue::Secret(_), .. }) => {
+            Err(failed("the value is sensitive".to_owned(), Some("declare its type as `secret<string>`".to_owned())))
+        }
         Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) if lookup.optional => {
             Ok(Answer { by: why, ..Answer::from(Value::Null) })
         }
@@ -179,7 +188,7 @@ fn read(lookup: &Lookup, asked: Result<MetadataAnswer, MetadataError>) -> Result
 fn how_to_have(lookup: &Lookup) -> Option<String> {
     let (root, path) = lookup.path.split_once('.')?;
     let set = match (root, &lookup.cluster) {
-        ("env" | "file" | "http", _) => String::new(),
+        ("env" | "file" | "http" | "terraform", _) => String::new(),
         ("vars", Some(cluster)) => format!("set it: kitc metadata set {path}=VALUE --cluster {cluster}; or, "),
         _ => return None,
     };

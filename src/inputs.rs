@@ -62,7 +62,6 @@ impl Given {
     }
 
     /// Returns the inputs with another value for a parameter.
-    #[cfg(feature = "aws")]
     pub(crate) fn with(mut self, name: &str, text: &str) -> Given {
         self.set.retain(|assignment| assignment.split('=').next() != Some(name));
         self.set.push(format!("{name}={text}"));

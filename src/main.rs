@@ -18,6 +18,7 @@ mod data_sources;
 mod deferred;
 mod destroy;
 mod doc;
+mod drain;
 mod event_text;
 mod events;
 mod exit;
@@ -33,11 +34,13 @@ mod formats;
 mod github;
 mod graph;
 mod history;
+mod hosts;
 mod iam;
 mod import;
 mod init;
 mod inputs;
 mod interrupt;
+mod inventory;
 mod json_diagnostics;
 mod junit;
 mod lock;
@@ -57,9 +60,11 @@ mod restore;
 mod resume;
 mod rollback;
 mod sarif;
+mod scale;
 mod shell_check;
 mod sim;
 mod simulate;
+mod ssh;
 mod status;
 mod status_server;
 mod test;
@@ -114,6 +119,11 @@ fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit, Failure> {
         Command::Pause(verb) => verb.0.run(console),
         Command::Resume(verb) => verb.0.run(console),
         Command::Replace(verb) => verb.0.run(console),
+        Command::Scale(verb) => verb.0.run(console),
+        Command::Drain(verb) => verb.0.run(console),
+        Command::Ssh(verb) => verb.0.run(),
+        Command::Logs(verb) => verb.0.run(),
+        Command::Inventory(verb) => verb.0.run(console),
         Command::Restore(verb) => verb.0.run(console),
         Command::Recover(verb) => verb.0.run(console),
         Command::Upgrade(verb) => verb.0.run(console),

@@ -34,7 +34,7 @@ use crate::timestamp::now_rfc3339;
   kitc metadata snapshot cluster.kit -o snapshot.json     all answers, for `kitc check --metadata`
 
 The standard library declares the data sources of providers. A file declares those of `env`,
-`file`, `http` and `vars` itself:
+`file`, `http`, `terraform` and `vars` itself:
   metadata env { HOME: string }
   metadata file { motd(path: string = \"motd.txt\"): string }
 Text answers are parsed like the values of --set: lists, maps and records are JSON.")]

@@ -803,6 +803,32 @@ fn machine_is_replaced_on_request() {
 }
 
 #[test]
+fn scale_commits_only_the_parameter_of_the_group() {
+    let cluster = Cluster::applied();
+    cluster.ok(&["scale", "workers=4", "--yes"]);
+    assert!(cluster.ok(&["commit", FILE, "--set", "size=7"]).contains("is already committed"));
+    assert_eq!(cluster.refused(&["scale", "managers=5", "--yes"]), "KIT0018");
+    assert_eq!(cluster.refused(&["scale", "wokers=5", "--yes"]), "KIT0018");
+    copied_with(Path::new(FILE), &cluster.path("edited.kit"), "size - managers.count", "size");
+    assert_eq!(cluster.refused(&["scale", "workers=5", "edited.kit", "--yes"]), "KIT0018");
+}
+
+#[test]
+fn drain_leaves_one_node_for_the_tasks() {
+    let cluster = Cluster::watched();
+    let status = cluster.converged();
+    let addresses = status["members"].as_array().expect("members").iter().filter_map(|it| it["address"].as_str());
+    for address in addresses.filter(|address| *address != "workers.1") {
+        cluster.ok(&["drain", address]);
+    }
+    assert_eq!(cluster.refused(&["drain", "workers.1"]), "KIT8007");
+    cluster.ok(&["drain", "managers.m2", "--undo"]);
+    cluster.ok(&["drain", "workers.1"]);
+    assert_eq!(member(&cluster.converged(), "workers.1")["nodes"][0]["availability"], "drain");
+    assert_eq!(cluster.refused(&["drain", "workers.99"]), "KIT8014");
+}
+
+#[test]
 fn json_log_has_events_and_requests() {
     let cluster = Cluster { directory: tempfile::tempdir().expect("a directory"), controllers: Vec::new() };
     let mut apply = cluster.command(&["apply", FILE, "--yes", "--pace", "20", "--log-format", "json"]);

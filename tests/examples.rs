@@ -53,6 +53,20 @@ fn examples_are_valid_and_formatted() {
 }
 
 #[test]
+fn terraform_example_is_valid() {
+    succeeds(&["check", "--deny", "warnings", "examples/terraform/cluster.kit"]);
+}
+
+#[test]
+fn manager_can_be_the_jump_host_on_ec2() {
+    let inputs = "--set ssh_key=ops --set admins=203.0.113.0/24 --metadata tests/cli/aws-snapshot.json";
+    let graph = succeeds(&Vec::from_iter(["compile", "examples/swarm-aws.kit"].into_iter().chain(inputs.split(' '))));
+    let graph = kit_graph::Graph::from_bytes(&graph).expect("a graph");
+    let firewall = graph.resources.iter().find(|it| it.address == "net.firewall").expect("a firewall");
+    assert!(serde_json::json!(firewall.properties)["inside"].to_string().contains(r#""port":22,"#));
+}
+
+#[test]
 fn examples_compile_reproducibly() {
     for path in examples() {
         let text = fs::read_to_string(&path).expect("an example");

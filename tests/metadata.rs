@@ -435,3 +435,22 @@ fn parameter_files_with_secrets_must_be_private() {
         project.ok(&["compile", "c.kit", "--params", file]);
     }
 }
+
+#[test]
+fn terraform_outputs_are_checked() {
+    let project = Project::new();
+    let outputs = serde_json::json!({ "word": { "sensitive": true, "value": CANARY }, "zones": { "value": ["a"] } });
+    project.write("out.json", &outputs.to_string());
+    project.write("cut.json", &format!("{{\"word\": \"{CANARY}\""));
+    for (name, ty, file, error) in [
+        ("word", "string", "out.json", "the value is sensitive"),
+        ("zones", "string", "out.json", "KIT4008"),
+        ("zone", "string", "out.json", "it has word, zones"),
+        ("word", "string", "cut.json", "expected outputs"),
+        ("zones", "string?", "none.json", "does not exist"),
+    ] {
+        project.write("a.kit", &format!("metadata terraform {{ {name}(path: string = \"{file}\"): {ty} }}\n"));
+        let printed = project.refused(&["metadata", "cat", &format!("terraform.{name}()"), "-f", "a.kit"]);
+        assert!(printed.contains(error), "{printed}");
+    }
+}

@@ -1,6 +1,6 @@
 //! Keeps local data out of requests to other machines.
 //!
-//! `meta.env` and `meta.file` read environment variables and files of the operator. A downloaded `.kit` file must not send them to
+//! `meta.env`, `meta.file` and `meta.terraform` read environment variables and files of the operator. A downloaded `.kit` file must not send them to
 //! another machine. Therefore all requests are made before local data is read: no request can depend on it.
 
 use kit_lang::{Diagnostic, Span};
@@ -9,7 +9,7 @@ use crate::codes;
 
 /// True if a lookup reads data of this machine. `path` can also be a key.
 pub(crate) fn is_local(path: &str) -> bool {
-    matches!(path.split('.').next(), Some("env" | "file"))
+    matches!(path.split('.').next(), Some("env" | "file" | "terraform"))
 }
 
 /// True if a lookup sends its arguments to a host that they name: a web server or an image registry.

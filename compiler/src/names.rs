@@ -14,7 +14,7 @@ pub const BUILT_IN_TYPES: &[&str] =
     &["bool", "int", "string", "ip", "cidr", "bytes", "duration", "percent", "script", "list", "map", "ref", "secret"];
 
 /// Data sources that the file of a cluster declares. The standard library declares all others.
-pub(crate) const DECLARED_BY_FILES: [&str; 4] = ["env", "file", "http", "vars"];
+pub(crate) const DECLARED_BY_FILES: [&str; 5] = ["env", "file", "http", "terraform", "vars"];
 
 /// An interned name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

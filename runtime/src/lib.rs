@@ -69,7 +69,7 @@ pub use own_program::{OWN_PROGRAM, is_replaced, own_sha256};
 pub use providers::{ReachedFrom, provider_of};
 pub use services::{SERVICES_SOCKET, Supervision, supervise};
 pub use simulated::{MAX_PACE, SimulatedBackend, check_pace, set_pace};
-pub use ssh_tunnel::SshTunnel;
+pub use ssh_tunnel::{SshLogin, SshTunnel};
 pub use state_directory::StateDirectory;
 pub use status_file::{PublishedState, PublishedStatus, memory_in, status_in};
 pub use vars::{Vars, VarsSource, VarsStore};

@@ -30,7 +30,7 @@ const LAST_WORDS: Duration = Duration::from_secs(1);
 /// Connection timeout of ssh, in seconds.
 const CONNECT_S: u32 = 10;
 
-/// SshProcess that the other end prints once the tunnel is open.
+/// Line that the other end prints once the tunnel is open.
 const OPEN: &str = "kit: open";
 
 /// Maximum size of ssh's error output that is read, in bytes.
@@ -60,6 +60,62 @@ impl Destination {
     fn at(&self, ip: IpAddr) -> Self {
         let host = self.host.rsplit_once('@').map_or_else(|| ip.to_string(), |(user, _)| format!("{user}@{ip}"));
         Self { host, ..self.clone() }
+    }
+}
+
+fn ssh_program() -> OsString {
+    std::env::var_os(SSH_VARIABLE).unwrap_or_else(|| "ssh".into())
+}
+
+/// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
+#[derive(Debug)]
+pub struct SshLogin {
+    /// Name or IP address.
+    pub host: String,
+    /// User.
+    pub user: Option<String>,
+    /// Port.
+    pub port: Option<u16>,
+    /// Jump host: `USER@HOST:PORT`.
+    pub jump: Option<String>,
+}
+
+impl SshLogin {
+    /// Returns the login to the machine at `ip`. The manager in `via` gives the default user, and is the jump host unless it `is_via` itself.
+    ///
+    /// # Errors
+    /// If `via` is not `ssh://USER@MANAGER`.
+    pub fn new(via: Option<&str>, is_via: bool, ip: IpAddr, user: Option<&str>) -> Result<Self, OperatorError> {
+        let mut login = Self { host: ip.to_string(), user: user.map(str::to_owned), port: None, jump: None };
+        let Some(via) = via else { return Ok(login) };
+        let Destination { host, port, .. } = destination(via)?;
+        let (user, name) = host.split_once('@').map_or((None, &*host), |(user, name)| (Some(user), name));
+        login.user = login.user.or(user.map(str::to_owned));
+        if is_via {
+            (login.host, login.port) = (name.to_owned(), port);
+        } else {
+            login.jump = via.split('/').nth(2).map(str::to_owned);
+        }
+        Ok(login)
+    }
+
+    /// Returns the ssh command. An additional argument is a command line for the machine.
+    #[must_use]
+    pub fn command(&self) -> Command {
+        let mut ssh = Command::new(ssh_program());
+        for (option, value) in [("-l", &self.user), ("-p", &self.port.map(|it| it.to_string())), ("-J", &self.jump)] {
+            ssh.args(value.iter().flat_map(|value| [option, value]));
+        }
+        ssh.args(["--", &self.host]);
+        ssh
+    }
+
+    /// Returns the ssh command that runs `line` as root.
+    #[must_use]
+    pub fn as_root(&self, line: &str) -> Command {
+        let mut ssh = self.command();
+        ssh.arg(format!("{AS_ROOT} {line}"));
+        ssh
     }
 }
 
@@ -121,8 +177,7 @@ impl SshTunnel {
     /// # Errors
     /// If `to` is not such an address, or ssh cannot connect in time.
     pub fn open(to: &str) -> Result<Self, OperatorError> {
-        let program = std::env::var_os(SSH_VARIABLE).unwrap_or_else(|| "ssh".into());
-        Self::open_by(&program, to, PATIENCE)
+        Self::open_by(&ssh_program(), to, PATIENCE)
     }
 
     fn open_by(program: &OsStr, to: &str, patience: Duration) -> Result<Self, OperatorError> {
@@ -435,6 +490,18 @@ mod tests {
             let error = destination(wrong).unwrap_err();
             assert!(error.code == codes::NO_WAY && error.help.is_some(), "{wrong}: {error:?}");
         }
+    }
+
+    #[test]
+    fn login_jumps_through_the_manager() {
+        let arguments = |via, is_via, user| {
+            let ssh = SshLogin::new(via, is_via, [10, 0, 0, 7].into(), user).unwrap().command();
+            Vec::from_iter(ssh.get_args()).join(OsStr::new(" "))
+        };
+        let via = Some("ssh://admin@[fd00::1]:2222/run/d.sock");
+        assert_eq!(arguments(None, false, None), "-- 10.0.0.7");
+        assert_eq!(arguments(via, false, None), "-l admin -J admin@[fd00::1]:2222 -- 10.0.0.7");
+        assert_eq!(arguments(via, true, Some("root")), "-l root -p 2222 -- fd00::1");
     }
 
     /// Replacement for ssh that runs `script`, which knows both ends of the tunnel.

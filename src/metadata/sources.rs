@@ -8,6 +8,7 @@ mod docker;
 mod env;
 mod file;
 mod http;
+mod terraform;
 #[cfg(test)]
 mod tests;
 
@@ -23,6 +24,7 @@ pub(crate) use docker::DockerSource;
 pub(crate) use env::EnvSource;
 pub(crate) use file::FileSource;
 pub(crate) use http::HttpSource;
+pub(crate) use terraform::TerraformSource;
 
 /// Timeout of one query. A healthy server or Docker Engine answers within a second, a registry within five.
 pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(15);

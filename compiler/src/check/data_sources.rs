@@ -30,7 +30,7 @@ impl Checker<'_> {
                 _ if program.module(module).is_std => Form::Any,
                 "env" => Form::Flat,
                 "vars" => Form::Named,
-                "file" => Form::By("path"),
+                "file" | "terraform" => Form::By("path"),
                 "http" => Form::By("url"),
                 _ => Form::Any,
             };

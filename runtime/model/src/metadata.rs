@@ -33,6 +33,8 @@ pub enum MetadataValue {
     Text(String),
     /// Structured data.
     Data(Value),
+    /// Text that its source marks as secret. Its declared type must be a secret.
+    Secret(kit_graph::SecretText),
     /// No value, with the reason. It becomes `none` if the declared type allows that.
     Absent(String),
 }

@@ -11,6 +11,7 @@ mod commit;
 mod condition;
 mod destroy;
 mod destroyed;
+mod drain;
 mod drift;
 mod dry_run;
 mod elsewhere;

@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kit_model::{Authority, Call, CallError, CallId, ClusterUid, ErrorClass, Outcome, Step};
+use kit_model::{Action, Address, Authority, Call, CallError, CallId, ClusterUid, ErrorClass, Outcome, Step};
 use kit_planner::{LeaseGuard, RetryTracker};
 use kit_swarm::failpoints::{Point, pass};
 use tokio::time::timeout;
@@ -16,6 +16,17 @@ use crate::request_log::logged;
 static NEXT_CALL: AtomicU64 = AtomicU64::new(1);
 
 impl Operator {
+    /// Returns a request with the operator's authority.
+    pub(super) fn call(&self, address: &Address, action: Action) -> Call {
+        Call {
+            id: CallId(NEXT_CALL.fetch_add(1, Ordering::Relaxed)),
+            address: address.clone(),
+            authority: Authority::Operator,
+            not_after_boot_ms: self.backend.clock_now().boot_ms.saturating_add(self.backend.policy().lease_ms),
+            action,
+        }
+    }
+
     /// Sends one step once, and reports it. None if the same step was sent shortly before: the next listing shows its result.
     pub(super) async fn send(
         &self,
@@ -28,13 +39,7 @@ impl Operator {
         attempts.may_send(&step.address, &step.action, now).ok()?;
         progress.step(&format!("{}: {} ({})", step.address, step.action.verb(), step.why));
         let policy = self.backend.policy();
-        let call = Call {
-            id: CallId(NEXT_CALL.fetch_add(1, Ordering::Relaxed)),
-            address: step.address.clone(),
-            authority: Authority::Operator,
-            not_after_boot_ms: now.boot_ms.saturating_add(policy.lease_ms),
-            action: step.action.clone(),
-        };
+        let call = self.call(&step.address, step.action.clone());
         let gate = LeaseGuard::operator();
         let admission = || {
             let admitted = gate.admit(&call, &policy, self.backend.clock_now());

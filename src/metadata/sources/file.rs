@@ -37,7 +37,7 @@ impl MetadataSource for FileSource {
                 .with_help("write the absolute path, or build it from meta.env.HOME"));
         }
         let path = self.directory.join(path);
-        match read(&path) {
+        match read(&path, MAX_ANSWER_BYTES) {
             Ok(Some(text)) => {
                 Ok(MetadataAnswer::text(without_line_break(&text), format!("the file {}", path.display())))
             }
@@ -48,7 +48,7 @@ impl MetadataSource for FileSource {
 }
 
 /// Returns the text of a regular file, or `None` if it does not exist.
-fn read(path: &Path) -> Result<Option<String>, String> {
+pub(super) fn read(path: &Path, max_bytes: usize) -> Result<Option<String>, String> {
     // Prevents blocking on a named pipe without a writer.
     let nonblock = i32::try_from(rustix::fs::OFlags::NONBLOCK.bits()).unwrap_or(0);
     let file = match OpenOptions::new().read(true).custom_flags(nonblock).open(path) {
@@ -61,9 +61,9 @@ fn read(path: &Path) -> Result<Option<String>, String> {
     }
     let mut bytes = Vec::new();
     // Reads one byte more than allowed, to detect larger files.
-    file.take(MAX_ANSWER_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
-    if bytes.len() > MAX_ANSWER_BYTES {
-        return Err(format!("it is larger than {MAX_ANSWER_BYTES} bytes"));
+    file.take(max_bytes as u64 + 1).read_to_end(&mut bytes).map_err(|error| error.to_string())?;
+    if bytes.len() > max_bytes {
+        return Err(format!("it is larger than {max_bytes} bytes"));
     }
     match String::from_utf8(bytes) {
         Ok(text) => Ok(Some(text)),

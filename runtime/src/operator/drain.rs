@@ -1,0 +1,78 @@
+//! Availability of a node, set by an operator.
+
+use std::time::Duration;
+
+use kit_model::{Action, Address, Availability, Node, NodeState};
+use kit_planner::ChangeRefused;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Operator;
+use super::commit::refused;
+use super::send::trouble;
+use super::view::ClusterView;
+use crate::codes;
+use crate::error::OperatorError;
+
+impl Operator {
+    /// Sets the availability of the node of `address`. After a drain, waits up to `patience` until it has no tasks.
+    ///
+    /// # Errors
+    /// If no manager answers, the address has no node, Kit controls its availability, no other node accepts tasks, or time is over.
+    pub async fn set_availability(
+        &self,
+        address: &Address,
+        availability: Availability,
+        patience: Duration,
+    ) -> Result<(), OperatorError> {
+        let begun = Instant::now();
+        loop {
+            let reached = self.reach_for(None).await?;
+            let view = self.view(None).await?;
+            let node = self.changeable_node(&view, address, availability)?;
+            let pending = if node.availability != availability {
+                let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+                let call = self.call(address, action);
+                let sent = timeout(self.patience(), reached.context.swarm.send(&call, &|| Ok(()))).await;
+                sent.ok().as_ref().and_then(trouble).unwrap_or_else(|| "the change is not confirmed".to_owned())
+            } else if availability == Availability::Drain && node.running_tasks > 0 {
+                format!("it gets no new tasks, but still runs {}", node.running_tasks)
+            } else {
+                return Ok(());
+            };
+            if begun.elapsed() >= patience {
+                let why = format!("{address} after {} s: {pending}", patience.as_secs());
+                return Err(OperatorError::new(codes::NOT_CONVERGED, why).with_help("run the same command again"));
+            }
+            sleep(self.backend.looks_every()).await;
+        }
+    }
+
+    /// Returns the node of `address`, if an operator may give it this availability.
+    fn changeable_node<'v>(
+        &self,
+        view: &'v ClusterView,
+        address: &Address,
+        wanted: Availability,
+    ) -> Result<&'v Node, OperatorError> {
+        let cannot = |why: &str| OperatorError::new(codes::CHANGE_REFUSED, format!("cannot change {address}: {why}"));
+        let nodes = &view.swarm.as_ref().map_err(|why| cannot(why))?.nodes;
+        view.inventory.as_ref().map_err(|why| cannot(why))?;
+        let (spec, state) = view.committed().zip(view.head.as_ref()).ok_or_else(|| self.not_formed())?;
+        let group = spec.content_of(address).and(spec.group_of(address));
+        let group = group.ok_or_else(|| refused(ChangeRefused::NoSuchAddress { address: address.clone() }))?;
+        if state.value.operations.contains_key(address) {
+            return Err(cannot("Kit is creating, updating or repairing it; try again when it is ready"));
+        }
+        let (own, others): (Vec<&Node>, _) = nodes.iter().partition(|node| node.address.as_ref() == Some(address));
+        let node = own.into_iter().max_by_key(|node| node.state == NodeState::Ready);
+        let node = node.ok_or_else(|| cannot("it is not a node of the Swarm"))?;
+        let accepts = |node: &Node| node.state == NodeState::Ready && node.availability == Availability::Active;
+        match wanted {
+            Availability::Active if !group.tasks => Err(cannot("its group has `tasks = false`")),
+            Availability::Drain if accepts(node) && !others.into_iter().any(accepts) => {
+                Err(cannot("no other node accepts tasks, so all services would stop"))
+            }
+            _ => Ok(node),
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! `kitc drain`: moves the tasks of a node to other nodes.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use clap::Args;
+use kit_model::{Address, Availability};
+
+use crate::cluster::{Place, block_on, instead_of_file};
+use crate::console::Console;
+use crate::exit::Exit;
+use crate::failure::Failure;
+
+/// Move the tasks of a node to other nodes, and give it no new ones
+#[derive(Debug, Args)]
+#[command(after_help = "Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
+
+Examples:
+  kitc drain workers.3
+  kitc drain workers.3 --undo")]
+pub(crate) struct Drain {
+    /// Node to drain, such as workers.3
+    #[arg(value_name = "ADDRESS")]
+    address: String,
+
+    /// Let the node accept tasks again
+    #[arg(long)]
+    undo: bool,
+
+    /// Fail if the node still has tasks after this time
+    #[arg(long, value_name = "DURATION", default_value = "5min", value_parser = crate::apply::duration)]
+    timeout: Duration,
+
+    #[command(flatten)]
+    place: Place,
+}
+
+impl Drain {
+    /// Sets the node's availability, and waits until its tasks have stopped.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let operator = self.place.operator()?;
+        let address = Address::from(self.address.as_str());
+        let wanted = if self.undo { Availability::Active } else { Availability::Drain };
+        block_on(async { Ok(operator.set_availability(&address, wanted, self.timeout).await?) })
+            .map_err(|failure| instead_of_file(failure, Some(&self.address)))?;
+        if self.undo {
+            writeln!(console.out(), "{address} accepts tasks")?;
+        } else {
+            let quoted = shlex::try_quote(&self.address).unwrap_or_default();
+            let undo = self.place.complete(&format!("kitc drain {quoted} --undo"), operator.backend.cluster(), None);
+            writeln!(console.out(), "{address} is drained; it accepts tasks again after `{undo}`")?;
+        }
+        Ok(Exit::Fine)
+    }
+}

@@ -1,0 +1,70 @@
+//! Running machines of a cluster, and how to log in to them. All data comes from the provider and the revision, none from the machines.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use kit_lang::Code;
+use kit_model::{Address, MachineId, MachineState, Spec};
+use kit_runtime::{Operator, SshLogin};
+
+use crate::cluster::{Place, block_on};
+use crate::failure::Failure;
+use crate::remote::engine_of_this_machine;
+
+/// Machines of a cluster, with its last known revision.
+pub(crate) struct Hosts {
+    pub(crate) spec: Arc<Spec>,
+    pub(crate) running: Vec<Host>,
+}
+
+/// Running machine.
+pub(crate) struct Host {
+    pub(crate) address: Address,
+    pub(crate) machine: MachineId,
+    pub(crate) ip: IpAddr,
+    pub(crate) is_leader: bool,
+    pub(crate) access: Access,
+}
+
+/// Way to run commands on a machine.
+pub(crate) enum Access {
+    Ssh(SshLogin),
+    /// `engine` is the URL of the Docker Engine that runs the container.
+    Container {
+        id: String,
+        engine: String,
+    },
+}
+
+impl Hosts {
+    /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user of `--via`.
+    pub(crate) fn of(operator: &Operator, place: &Place, user: Option<&str>) -> Result<Self, Failure> {
+        let view = block_on(async { Ok(operator.view(None).await?) })?;
+        let Some(spec) = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned() else {
+            return Err(view.via.err().unwrap_or_else(|| operator.not_formed()).into());
+        };
+        let silent = |why| Failure::new(Code(kit_runtime::codes::PROVIDER_SILENT), why);
+        let inventory = view.inventory.map_err(silent)?;
+        let engine = match spec.provider.properties.get("host").and_then(|host| host.as_str()) {
+            _ if spec.provider.kind != "docker.Provider" => None,
+            Some(host) => Some(host.to_owned()),
+            None => Some(format!("unix://{}", engine_of_this_machine()?.socket().display())),
+        };
+        let mut running = Vec::new();
+        for machine in inventory.machines {
+            let (MachineState::Running, Some(ip)) = (machine.state, machine.ip) else { continue };
+            let address = machine.marks.address;
+            let access = match engine.clone() {
+                Some(engine) => Access::Container { id: machine.id.to_string(), engine },
+                None => {
+                    let is_via = operator.backend.goes_through() == Some(&address);
+                    Access::Ssh(SshLogin::new(place.via(), is_via, ip, user)?)
+                }
+            };
+            let is_leader = view.leader.as_ref() == Some(&address);
+            running.push(Host { address, machine: machine.id, ip, is_leader, access });
+        }
+        running.sort_by(|a, b| a.address.cmp(&b.address));
+        Ok(Self { spec, running })
+    }
+}

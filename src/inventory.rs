@@ -1,0 +1,98 @@
+//! `kitc inventory`: prints the running machines in the format of Ansible's inventory scripts.
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+
+use clap::Args;
+use kit_model::{Role, Spec};
+use serde_json::{Value, json};
+
+use crate::cluster::AnyCluster;
+use crate::console::Console;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::hosts::{Access, Host, Hosts};
+
+/// Print the running machines as a dynamic inventory for Ansible
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc inventory
+  printf '#!/bin/sh\\nexec kitc inventory \"$@\"\\n' > hosts && chmod +x hosts
+  ansible -i hosts workers -m ping")]
+pub(crate) struct Inventory {
+    #[command(flatten)]
+    cluster: AnyCluster,
+
+    /// Print all groups and hosts; this is the default
+    #[arg(long, conflicts_with = "host")]
+    list: bool,
+
+    /// Print only the variables of this host
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<String>,
+}
+
+impl Inventory {
+    /// Prints the inventory as JSON.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let Hosts { spec, running } = Hosts::of(&self.cluster.operator(console)?, self.cluster.place(), None)?;
+        let mut groups: BTreeMap<String, Vec<&str>> =
+            spec.groups.keys().map(|it| (group_name(it), Vec::new())).collect();
+        let mut hosts = BTreeMap::new();
+        for host in &running {
+            let role = spec.group_of(&host.address).map(|group| match group.role {
+                Role::Manager => "kit_managers",
+                Role::Worker => "kit_workers",
+                Role::Plain => "kit_plain",
+                Role::Stateful => "kit_stateful",
+            });
+            for group in
+                [Some(host.address.group()), role, host.is_leader.then_some("kit_leader")].into_iter().flatten()
+            {
+                groups.entry(group_name(group)).or_default().push(host.address.as_str());
+            }
+            hosts.insert(host.address.as_str(), variables(&spec, host));
+        }
+        let printed = match &self.host {
+            Some(host) => hosts.remove(host.as_str()).unwrap_or_else(|| json!({})),
+            None => {
+                let groups = groups.into_iter().map(|(name, hosts)| (name, json!({ "hosts": hosts })));
+                groups.chain([("_meta".to_owned(), json!({ "hostvars": hosts }))]).collect()
+            }
+        };
+        writeln!(console.out(), "{printed:#}")?;
+        Ok(Exit::Fine)
+    }
+}
+
+/// Returns a name that Ansible accepts for a group: `zones["a"].workers` becomes `zones_a_workers`.
+fn group_name(group: &str) -> String {
+    let words = group.split(|it: char| !it.is_ascii_alphanumeric() && it != '_').filter(|word| !word.is_empty());
+    Vec::from_iter(words).join("_")
+}
+
+fn variables(spec: &Spec, host: &Host) -> Value {
+    let labels = spec.group_of(&host.address).into_iter().flat_map(|group| &group.labels);
+    // Without this mark, Ansible evaluates templates in a value.
+    let literal = |text: &str| if text.contains('{') { json!({ "__ansible_unsafe": text }) } else { json!(text) };
+    let mut variables = vec![
+        ("kit_cluster", json!(spec.cluster)),
+        ("kit_ip", json!(host.ip)),
+        ("kit_machine", json!(host.machine)),
+        ("kit_labels", labels.map(|(name, value)| (name, literal(value))).collect()),
+    ];
+    variables.extend(match &host.access {
+        Access::Ssh(login) => vec![
+            ("ansible_host", json!(login.host)),
+            ("ansible_user", json!(login.user)),
+            ("ansible_port", json!(login.port)),
+            ("ansible_ssh_common_args", json!(login.jump.as_ref().map(|jump| format!("-o ProxyJump={jump}")))),
+        ],
+        Access::Container { id, engine } => vec![
+            ("ansible_host", json!(id)),
+            ("ansible_connection", json!("community.docker.docker")),
+            ("ansible_docker_extra_args", json!(format!("--host={engine}"))),
+        ],
+    });
+    variables.into_iter().filter(|(_, value)| !value.is_null()).collect()
+}

@@ -1,0 +1,100 @@
+//! `kitc scale`: changes the number of workers through the parameter that sets it, so that the next `kitc apply` keeps it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use clap::Args;
+use kit_graph::{Graph, Population};
+
+use crate::cluster::Place;
+use crate::codes;
+use crate::commit::Commit;
+use crate::committed::Keep;
+use crate::compile::Input;
+use crate::console::Console;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::inputs::Given;
+
+/// Change the number of machines in a group
+#[derive(Debug, Args)]
+#[command(after_help = "Commits a new value of the parameter that sets the group's `count`. The file's rules apply.
+
+Examples:
+  kitc scale workers=9
+  kitc scale workers=9 cluster.kit --yes --via ssh://admin@172.31.16.101")]
+pub(crate) struct Scale {
+    /// Group and its new number of machines
+    #[arg(value_name = "GROUP=COUNT", value_parser = group_and_count)]
+    wanted: (String, u32),
+
+    /// Cluster file; by default, the one that was last applied on this machine
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+
+    #[command(flatten)]
+    place: Place,
+
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+fn group_and_count(text: &str) -> Result<(String, u32), &'static str> {
+    let parsed = text.rsplit_once('=').and_then(|(group, count)| Some((group.to_owned(), count.parse().ok()?)));
+    parsed.ok_or("expected a group and a number, such as workers=9")
+}
+
+/// Returns the number of machines in each group.
+fn counts(graph: &Graph) -> BTreeMap<String, i64> {
+    let count = |population: &Population| match population {
+        Population::Count(count) => i64::from(*count),
+        Population::Members(members) => i64::try_from(members.len()).unwrap_or(i64::MAX),
+    };
+    graph.groups.iter().map(|group| (group.name.clone(), count(&group.population))).collect()
+}
+
+impl Scale {
+    /// Finds the parameter and commits its new value.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let Self { wanted: (group, count), file, place, yes } = self;
+        let cannot = |why: String| Failure::new(codes::NOT_SCALED, format!("cannot scale {group}: {why}"));
+        let file = match file {
+            Some(file) => file,
+            None => place.remembered_file(&place.name(None)?).ok_or_else(|| {
+                cannot("this machine does not know the cluster's file".to_owned())
+                    .with_help("add the file to the command")
+            })?,
+        };
+        let now = Input::new(file.clone(), Given::default()).served(&place, &Keep::default(), console)?;
+        let command = |command: &str| place.complete(command, &now.graph.cluster.name, Some(&file));
+        if !now.is_committed() {
+            return Err(cannot("the file has changes that are not committed".to_owned())
+                .with_help(format!("`{}` shows them", command("kitc plan FILE"))));
+        }
+        let before = counts(&now.graph);
+        let Some(change) = before.get(&group).map(|before| i64::from(count) - before) else {
+            return Err(cannot(format!("the groups are {}", Vec::from_iter(before.into_keys()).join(", "))));
+        };
+        let input = now.parameters.iter().find_map(|parameter| {
+            let value = parameter.value.as_int()?;
+            let with = |change: i64| {
+                let value = value.saturating_add(change).to_string();
+                Input::new(file.clone(), Given::default().with(&parameter.name, &value))
+            };
+            let scales = |change: i64| {
+                let mut after = counts(&with(change).served_in_silence(&place)?.graph);
+                *after.get_mut(&group)? -= change;
+                Some(after == before)
+            };
+            // If the file refuses the value, the commit shows why.
+            [change, 1, -1].into_iter().find_map(scales)?.then(|| with(change))
+        });
+        let unchanged = || (change == 0).then(|| Input::new(file.clone(), Given::default()));
+        let input = unchanged().or(input).ok_or_else(|| {
+            cannot(format!("no parameter sets only its count to {count}"))
+                .with_help(format!("edit the group, then run `{}`", command("kitc apply FILE")))
+        })?;
+        Commit { input, place, keep: Keep::default(), base: Some(now.graph.hash), yes }.run(console)
+    }
+}
