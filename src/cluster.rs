@@ -212,6 +212,11 @@ impl Place {
         }
     }
 
+    /// Selects a cluster, as `--cluster` does.
+    pub(crate) fn select(&mut self, name: String) {
+        self.cluster = Some(name);
+    }
+
     /// Returns the value of `--via`.
     pub(crate) fn via(&self) -> Option<&str> {
         self.via.as_deref()

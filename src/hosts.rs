@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kit_lang::Code;
 use kit_model::{Address, MachineId, MachineState, Spec};
-use kit_runtime::{Operator, SshLogin};
+use kit_runtime::{Operator, OperatorError, SshLogin};
 
 use crate::cluster::{Place, block_on};
 use crate::failure::Failure;
@@ -13,7 +13,8 @@ use crate::remote::engine_of_this_machine;
 
 /// Machines of a cluster, with its last known revision.
 pub(crate) struct Hosts {
-    pub(crate) spec: Arc<Spec>,
+    /// The revision, or why it is not known. A login to an instance needs none.
+    pub(crate) spec: Result<Arc<Spec>, OperatorError>,
     pub(crate) running: Vec<Host>,
 }
 
@@ -40,15 +41,19 @@ impl Hosts {
     /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user of `--via`.
     pub(crate) fn of(operator: &Operator, place: &Place, user: Option<&str>) -> Result<Self, Failure> {
         let view = block_on(async { Ok(operator.view(None).await?) })?;
-        let Some(spec) = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned() else {
-            return Err(view.via.err().unwrap_or_else(|| operator.not_formed()).into());
-        };
+        let spec = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned();
+        let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
         let silent = |why| Failure::new(Code(kit_runtime::codes::PROVIDER_SILENT), why);
         let inventory = view.inventory.map_err(silent)?;
-        let engine = match spec.provider.properties.get("host").and_then(|host| host.as_str()) {
-            _ if spec.provider.kind != "docker.Provider" => None,
-            Some(host) => Some(host.to_owned()),
-            None => Some(format!("unix://{}", engine_of_this_machine()?.socket().display())),
+        let engine = match &spec {
+            Ok(spec) if spec.provider.kind == "docker.Provider" => {
+                Some(match spec.provider.properties.get("host").and_then(|host| host.as_str()) {
+                    Some(host) => host.to_owned(),
+                    None => format!("unix://{}", engine_of_this_machine()?.socket().display()),
+                })
+            }
+            Err(why) if !operator.backend.sees_no_swarm() => return Err(why.clone().into()),
+            _ => None,
         };
         let mut running = Vec::new();
         for machine in inventory.machines {

@@ -36,6 +36,7 @@ impl Inventory {
     /// Prints the inventory as JSON.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let Hosts { spec, running } = Hosts::of(&self.cluster.operator(console)?, self.cluster.place(), None)?;
+        let spec = spec?;
         let mut groups: BTreeMap<String, Vec<&str>> =
             spec.groups.keys().map(|it| (group_name(it), Vec::new())).collect();
         let mut hosts = BTreeMap::new();

@@ -1,10 +1,9 @@
 //! `kitc scale`: changes the number of workers through the parameter that sets it, so that the next `kitc apply` keeps it.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use clap::Args;
-use kit_graph::{Graph, Population};
+use kit_graph::Population;
 
 use crate::cluster::Place;
 use crate::codes;
@@ -45,19 +44,14 @@ fn group_and_count(text: &str) -> Result<(String, u32), &'static str> {
     parsed.ok_or("expected a group and a number, such as workers=9")
 }
 
-/// Returns the number of machines in each group.
-fn counts(graph: &Graph) -> BTreeMap<String, i64> {
-    let count = |population: &Population| match population {
-        Population::Count(count) => i64::from(*count),
-        Population::Members(members) => i64::try_from(members.len()).unwrap_or(i64::MAX),
-    };
-    graph.groups.iter().map(|group| (group.name.clone(), count(&group.population))).collect()
-}
-
 impl Scale {
     /// Finds the parameter and commits its new value.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Self { wanted: (group, count), file, place, yes } = self;
+        let Self { wanted: (group, count), file, mut place, yes } = self;
+        // The name in the file may be a parameter, whose value only the cluster knows.
+        if file.is_none() || place.via().is_some() {
+            place.select(place.name(None)?);
+        }
         let cannot = |why: String| Failure::new(codes::NOT_SCALED, format!("cannot scale {group}: {why}"));
         let file = match file {
             Some(file) => file,
@@ -69,13 +63,19 @@ impl Scale {
         let now = Input::new(file.clone(), Given::default()).served(&place, &Keep::default(), console)?;
         let command = |command: &str| place.complete(command, &now.graph.cluster.name, Some(&file));
         if !now.is_committed() {
-            return Err(cannot("the file has changes that are not committed".to_owned())
+            return Err(cannot("the file or its inputs have changes that are not committed".to_owned())
                 .with_help(format!("`{}` shows them", command("kitc plan FILE"))));
         }
-        let before = counts(&now.graph);
-        let Some(change) = before.get(&group).map(|before| i64::from(count) - before) else {
-            return Err(cannot(format!("the groups are {}", Vec::from_iter(before.into_keys()).join(", "))));
+        let groups = &now.graph.groups;
+        let Some(index) = groups.iter().position(|it| it.name == group) else {
+            let names: Vec<&str> = groups.iter().map(|it| it.name.as_str()).collect();
+            return Err(cannot(format!("the groups are {}", names.join(", "))));
         };
+        let help = format!("edit the group or its parameters, then run `{}`", command("kitc apply FILE"));
+        let Population::Count(before) = groups[index].population else {
+            return Err(cannot("it has members, not a count".to_owned()).with_help(help));
+        };
+        let change = i64::from(count) - i64::from(before);
         let input = now.parameters.iter().find_map(|parameter| {
             let value = parameter.value.as_int()?;
             let with = |change: i64| {
@@ -83,18 +83,22 @@ impl Scale {
                 Input::new(file.clone(), Given::default().with(&parameter.name, &value))
             };
             let scales = |change: i64| {
-                let mut after = counts(&with(change).served_in_silence(&place)?.graph);
-                *after.get_mut(&group)? -= change;
-                Some(after == before)
+                let mut wanted = groups.clone();
+                wanted[index].population = Population::Count(u32::try_from(i64::from(before) + change).ok()?);
+                let after = with(change).served_in_silence(&place)?.graph;
+                Some(
+                    after.groups == wanted
+                        && after.resources == now.graph.resources
+                        && after.cluster == now.graph.cluster,
+                )
             };
             // If the file refuses the value, the commit shows why.
             [change, 1, -1].into_iter().find_map(scales)?.then(|| with(change))
         });
         let unchanged = || (change == 0).then(|| Input::new(file.clone(), Given::default()));
-        let input = unchanged().or(input).ok_or_else(|| {
-            cannot(format!("no parameter sets only its count to {count}"))
-                .with_help(format!("edit the group, then run `{}`", command("kitc apply FILE")))
-        })?;
+        let input = unchanged()
+            .or(input)
+            .ok_or_else(|| cannot("no parameter changes only its count, one for one".to_owned()).with_help(help))?;
         Commit { input, place, keep: Keep::default(), base: Some(now.graph.hash), yes }.run(console)
     }
 }

@@ -814,6 +814,16 @@ fn scale_commits_only_the_parameter_of_the_group() {
 }
 
 #[test]
+fn scale_keeps_the_name_and_the_machines() {
+    let cluster = Cluster { directory: tempfile::tempdir().expect("a directory"), controllers: Vec::new() };
+    let larger = "= if size > 7 then \"large\" else machine_type";
+    copied_with(Path::new(FILE), &cluster.path("shop.kit"), "= machine_type", larger);
+    cluster.ok(&["apply", "shop.kit", "--yes", "--pace", "20", "--set", "name=shop"]);
+    assert!(cluster.ok(&["scale", "workers=4", "--yes"]).contains("committed revision"));
+    assert_eq!(cluster.refused(&["scale", "workers=5", "--yes"]), "KIT0018");
+}
+
+#[test]
 fn drain_leaves_one_node_for_the_tasks() {
     let cluster = Cluster::watched();
     let status = cluster.converged();
@@ -822,6 +832,9 @@ fn drain_leaves_one_node_for_the_tasks() {
         cluster.ok(&["drain", address]);
     }
     assert_eq!(cluster.refused(&["drain", "workers.1"]), "KIT8007");
+    copied_with(Path::new(FILE), &cluster.path("none.kit"), "size - managers.count", "size - size");
+    let plan = cluster.run(&["plan", "none.kit"]);
+    assert!(String::from_utf8_lossy(&[plan.stdout, plan.stderr].concat()).contains("no service can run"));
     cluster.ok(&["drain", "managers.m2", "--undo"]);
     cluster.ok(&["drain", "workers.1"]);
     assert_eq!(member(&cluster.converged(), "workers.1")["nodes"][0]["availability"], "drain");

@@ -63,6 +63,25 @@ impl ClusterView {
     /// Returns warnings that do not depend on a change of the revision.
     #[must_use]
     pub fn warnings(&self, spec: &Spec) -> Vec<String> {
+        self.overlay_warnings(spec).into_iter().chain(self.drain_warning(spec)).collect()
+    }
+
+    /// Returns a warning if operators have drained all nodes that `spec` keeps.
+    fn drain_warning(&self, spec: &Spec) -> Option<String> {
+        let (nodes, operations) = (&self.swarm.as_ref().ok()?.nodes, &self.head.as_ref()?.value.operations);
+        let drained = nodes.iter().filter(|node| node.availability == kit_model::Availability::Drain);
+        let drained: BTreeSet<&Address> = drained.filter_map(|node| node.address.as_ref()).collect();
+        let is_drained = |address: &Address| drained.contains(address) && !operations.contains_key(address);
+        let in_swarm = |role| matches!(role, kit_model::Role::Manager | kit_model::Role::Worker);
+        let groups = spec.groups.values().filter(|group| group.tasks && in_swarm(group.role));
+        let mut addresses = groups.flat_map(kit_model::GroupSpec::addresses);
+        let first = addresses.next().filter(is_drained)?;
+        addresses
+            .all(|it| is_drained(&it))
+            .then(|| format!("all remaining nodes are drained, such as {first}, so no service can run"))
+    }
+
+    fn overlay_warnings(&self, spec: &Spec) -> Vec<String> {
         let Some(network) = spec.network() else { return Vec::new() };
         let overlapping = self.overlay_pools.iter().filter(|pool| overlap(pool, &network));
         let warning = |pool: &IpNet| {

@@ -51,7 +51,9 @@ impl MetadataSource for TerraformSource {
             _ => serde_json::from_str(&text).map_err(|_| unreadable("expected outputs or an unencrypted state"))?,
         };
         let name = question.path.rsplit('.').next().unwrap_or_default();
-        let Some(Output { value, sensitive }) = outputs.remove(name) else {
+        // Names in expressions cannot have a hyphen.
+        let with_hyphens = outputs.keys().find(|key| key.replace('-', "_") == name).cloned();
+        let Some(Output { value, sensitive }) = outputs.remove(name).or_else(|| outputs.remove(&with_hyphens?)) else {
             let names =
                 if outputs.is_empty() { "none".to_owned() } else { Vec::from_iter(outputs.into_keys()).join(", ") };
             return Ok(MetadataAnswer::absent(format!("`{}` has no output `{name}`; it has {names}", path.display())));
