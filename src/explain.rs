@@ -138,6 +138,7 @@ fn of_what_group(graph: &Graph, address: &str) -> Option<String> {
         Population::Count(count) => {
             format!("the machines of {name} are {name}.1 to {name}.{count}")
         }
+        Population::Range { max, .. } => format!("the machines of {name} are {name}.1 to at most {name}.{max}"),
     })
 }
 
@@ -159,7 +160,9 @@ fn of_the_group(graph: &Graph, address: &str, own: &[Explained]) -> Vec<Explaine
     let id = id.strip_prefix("members[\"").and_then(|id| id.strip_suffix("\"]")).unwrap_or(id);
     let is_one = match &group.population {
         Population::Members(members) => members.iter().any(|member| member.id == id),
-        Population::Count(count) => id.parse::<u32>().is_ok_and(|slot| (1..=*count).contains(&slot)),
+        Population::Count(count) | Population::Range { max: count, .. } => {
+            id.parse::<u32>().is_ok_and(|slot| (1..=*count).contains(&slot))
+        }
     };
     if !is_one {
         return Vec::new();

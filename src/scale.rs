@@ -72,6 +72,10 @@ impl Scale {
             return Err(cannot(format!("the groups are {}", names.join(", "))));
         };
         let help = format!("edit the group or its parameters, then run `{}`", command("kitc apply FILE"));
+        if let Population::Range { min, max } = groups[index].population {
+            let help = format!("change the range in the file, then run `{}`", command("kitc apply FILE"));
+            return Err(cannot(format!("`autoscale` chooses its count, from {min} to {max}")).with_help(help));
+        }
         let Population::Count(before) = groups[index].population else {
             return Err(cannot("it has members, not a count".to_owned()).with_help(help));
         };

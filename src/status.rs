@@ -99,6 +99,9 @@ pub(crate) fn write(
     for cause in report.connection_errors() {
         line(&format!("  {cause}"))?;
     }
+    for group in &report.autoscaling {
+        line(&group.to_string())?;
+    }
     for (address, balancer) in &report.load_balancers {
         let (name, healthy, all) = (&balancer.dns_name, balancer.healthy(), balancer.targets.len());
         line(&match &balancer.error {

@@ -824,6 +824,39 @@ fn scale_keeps_the_name_and_the_machines() {
 }
 
 #[test]
+fn hook_scales_workers_and_apply_keeps_them() {
+    let cluster = Cluster::watched();
+    let wanted = cluster.path("wanted");
+    let range = format!(
+        "1..=4\n  autoscale = {{ command = sh\"\"\"cat {}\"\"\", interval = 1s, cooldown = 0s }}",
+        wanted.display()
+    );
+    copied_with(Path::new(FILE), &cluster.path("range.kit"), "size - managers.count", &range);
+    cluster.ok(&["commit", "range.kit", "--yes"]);
+    let failed = cluster.until("the hook's error", |status| status["conditions"][0]["code"] == "KIT7062");
+    assert_eq!(members(&failed, "workers").count(), 1);
+    let scale_to = |answer: &str, count: usize| {
+        std::fs::write(&wanted, answer).expect("written");
+        let has_count = |status: &Value| status["converged"] == true && members(status, "workers").count() == count;
+        assert_single(&cluster.until("the new count", has_count));
+    };
+    scale_to("2.5", 3);
+    // Without an answer, only the cluster state has the count.
+    std::fs::remove_file(&wanted).expect("removed");
+    copied_with(&cluster.path("range.kit"), &cluster.path("wider.kit"), "1..=4", "0..=9");
+    assert!(!cluster.ok(&["plan", "range.kit"]).contains("workers.3"));
+    cluster.ok(&["apply", "wider.kit", "--yes"]);
+    assert_eq!(cluster.refused(&["scale", "workers=2", "wider.kit", "--yes"]), "KIT0018");
+    cluster.ok(&["rollback", "--yes"]);
+    assert_eq!(members(&cluster.converged(), "workers").count(), 3);
+    scale_to("0", 1);
+    let events = cluster.ok(&["events"]);
+    for change in ["1 to 3", "3 to 2", "2 to 1"] {
+        assert!(events.contains(&format!("workers: count changed from {change}")), "{events}");
+    }
+}
+
+#[test]
 fn drain_leaves_one_node_for_the_tasks() {
     let cluster = Cluster::watched();
     let status = cluster.converged();

@@ -84,7 +84,7 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
     ("tokio", &["kitc", "kit-runtime", "kit-sim", "kit-conformance", "kit-docker", "kit-aws", "kit-swarm"]),
     ("tokio-rustls", &["kit-runtime"]),
     ("bollard", &["kit-docker", "kit-swarm"]),
-    ("reqwest", &["kit-loader"]),
+    ("reqwest", &["kit-loader", "kit-runtime"]),
     ("axum", &["kitc"]),
     ("hyper", &["kitc", "kit-runtime"]),
     ("hyper-util", &["kitc", "kit-runtime"]),

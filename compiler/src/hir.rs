@@ -289,8 +289,8 @@ impl DeclKind {
 }
 
 /// Variables that the `require`s of a role can use, in the order of their slots. The fields of the role follow.
-pub(crate) const ROLE_VARIABLES: [&str; 8] =
-    ["count", "members", "leads", "machines", "leader", "reads_secrets", "sets_role", "has_data_volume"];
+pub(crate) const ROLE_VARIABLES: [&str; 9] =
+    ["count", "members", "leads", "machines", "leader", "reads_secrets", "sets_role", "has_data_volume", "has_range"];
 
 /// A parameter of a function.
 #[derive(Debug)]

@@ -335,7 +335,11 @@ impl<'l, 'a> Lowering<'l, 'a> {
                 return None;
             };
             let machine = self.instance(&machine_at, &config, &[]);
-            (machine, Population::Count(u32::try_from(number).ok()?))
+            let max = u32::try_from(number).ok()?;
+            match self.evaluator.groups.get(&def).and_then(|state| state.min_count) {
+                Some(min) => (machine, Population::Range { min: u32::try_from(min).ok()?, max }),
+                None => (machine, Population::Count(max)),
+            }
         } else {
             let machine = self.instance(&machine_at, &config, &["ip", "volume"]);
             (machine, Population::Members(self.members(def, &name, &config)))

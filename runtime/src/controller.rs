@@ -274,6 +274,11 @@ impl UnderWay {
                 self.tasks.spawn(async move { executor.start_engine(id).await }),
                 Event::EngineStarted(id, Err(died())),
             ),
+            Effect::RunHook { id, run } => {
+                let limit = Duration::from_millis(kit_model::HOOK_TIMEOUT_MS);
+                let answer = async move { Event::HookAnswered(id, crate::hook::run(&run, limit).await) };
+                (self.tasks.spawn(answer), Event::HookAnswered(id, Err(died())))
+            }
             // The caller executes these at once.
             Effect::Report(_) | Effect::WakeAt { .. } => return,
         };
@@ -302,6 +307,7 @@ const fn trigger(event: &Event) -> &'static str {
         Event::Called(..) => "called",
         Event::EngineStopped(..) => "engine-stopped",
         Event::EngineStarted(..) => "engine-started",
+        Event::HookAnswered(..) => "hook",
     }
 }
 

@@ -18,6 +18,7 @@ mod executor;
 mod file_lock;
 mod file_name;
 mod file_store;
+mod hook;
 mod join_protocol;
 mod join_service;
 mod local_controllers;
@@ -59,9 +60,9 @@ pub use local_controllers::ControllerSet;
 pub use machine::{BOOT_DOCUMENT, ENGINE_STATE, MANAGER_DIRECTORY, ThisMachine, boot_document_at};
 pub use manager_backend::{MakeProvider, ManagerBackend, Through};
 pub use operator::{
-    Begun, Brought, Change, ChangeKind, Changed, ChangedValue, ClusterView, ConditionGroup, ConditionReport,
-    ControllerReport, ControllerStatus, Destroyed, Destruction, DryRun, Health, HistoryEntry, MachineReport,
-    MemberReport, MemberState, NodeReport, Operator, Over, PlannedChange, PlannedStep, Progress, Quorum,
+    AutoscaleReport, Begun, Brought, Change, ChangeKind, Changed, ChangedValue, ClusterView, ConditionGroup,
+    ConditionReport, ControllerReport, ControllerStatus, Destroyed, Destruction, DryRun, Health, HistoryEntry,
+    MachineReport, MemberReport, MemberState, NodeReport, Operator, Over, PlannedChange, PlannedStep, Progress, Quorum,
     QuorumForecast, Reached, Recovered, Recovery, Refusal, Report, ResourceReport, Revision, Row, VolumeReport,
     random_uid,
 };

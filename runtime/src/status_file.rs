@@ -32,6 +32,9 @@ pub struct PublishedStatus {
     pub process: u32,
     /// Time of the last write, in milliseconds since 1970.
     pub wall_ms: u64,
+    /// Newest format of the cluster state that it reads. 0 for versions up to format 4.
+    #[serde(default)]
+    pub state_format: u32,
     /// Its status.
     pub status: Status,
 }
@@ -96,6 +99,7 @@ impl StatusFile {
             boot_id: self.boot_id.clone(),
             process: std::process::id(),
             wall_ms: now.wall_ms,
+            state_format: kit_model::STATE_FORMAT,
             status,
         };
         // A write error must not stop the controller. The next status is written again.

@@ -94,6 +94,10 @@ fn frame(group: &Group, leader: Option<&str>) -> Frame {
                 lines: vec![if *count == 1 { "1 machine".to_owned() } else { format!("{count} machines") }],
             });
         }
+        Population::Range { min, max } => {
+            let lines = vec![format!("{min} to {max} machines")];
+            nodes.push(Node { address: format!("{}.count", group.name), lines });
+        }
     }
     Frame { address: group.name.clone(), title: format!("{} ({}{leads})", group.name, group.role.kind), nodes }
 }

@@ -39,6 +39,9 @@ impl Graph {
             each(&group.machine.properties, &format!("{}.machine", group.name), &mut add);
             match &group.population {
                 Population::Count(count) => add(format!("{}.count", group.name), Value::Int(i64::from(*count))),
+                Population::Range { min, max } => {
+                    add(format!("{}.count", group.name), Value::String(format!("{min}..={max}")));
+                }
                 Population::Members(members) => {
                     for member in members {
                         let at = format!("{}.{}", group.name, member.id);

@@ -104,6 +104,13 @@ pub enum Population {
     Members(Vec<Member>),
     /// Number of machines without name, state or fixed IP.
     Count(u32),
+    /// Bounds of such a number, which the role's `autoscale` chooses at run time. Older versions reject a graph with it.
+    Range {
+        /// Minimum.
+        min: u32,
+        /// Maximum.
+        max: u32,
+    },
 }
 
 /// A named member, which owns one private IP and one volume for life.
@@ -194,16 +201,16 @@ impl Group {
     pub fn members(&self) -> &[Member] {
         match &self.population {
             Population::Members(members) => members,
-            Population::Count(_) => &[],
+            Population::Count(_) | Population::Range { .. } => &[],
         }
     }
 
-    /// Returns the number of machines.
+    /// Returns the number of machines, or the maximum of a range.
     #[must_use]
     pub fn count(&self) -> usize {
         match &self.population {
             Population::Members(members) => members.len(),
-            Population::Count(count) => *count as usize,
+            Population::Count(count) | Population::Range { max: count, .. } => *count as usize,
         }
     }
 }

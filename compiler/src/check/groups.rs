@@ -186,13 +186,26 @@ impl Checker<'_> {
                         self.report.push(|_| diagnostics::mismatch(span, "machine", "a machine configuration", &found));
                     }
                 }
-                (own::COUNT, _) => self.check(module, *value, &Ty::Int, Place::Named(*name)),
+                (own::COUNT, _) => self.count(module, *value),
                 (_, Some((role, schema))) => {
                     let owner = Owner::Group { role, machine: info.machine };
                     self.field(module, (*name, *span, *value), schema, owner);
                 }
                 (_, None) => drop(self.infer(module, *value)),
             }
+        }
+    }
+
+    /// Checks the `count` of a group: a number, a range, or an `if` that chooses between them.
+    fn count(&mut self, module: u16, expr: ExprId) {
+        match self.expr(module, expr) {
+            _ if self.program.is_range(module, expr) => drop(self.infer(module, expr)),
+            Expr::If { condition, then, otherwise } => {
+                self.check(module, *condition, &Ty::Bool, Place::Computed);
+                self.assuming(module, *condition, true, |checker| checker.count(module, *then));
+                self.assuming(module, *condition, false, |checker| checker.count(module, *otherwise));
+            }
+            _ => self.check(module, expr, &Ty::Int, Place::Named(own::COUNT)),
         }
     }
 

@@ -28,6 +28,8 @@ pub(crate) struct GroupState<'a> {
     machine: Option<Value>,
     machine_is_open: bool,
     count: Option<Value>,
+    /// The minimum of a `count` that is a range. `count` has its maximum.
+    pub(crate) min_count: Option<i64>,
     population: Option<Result<Rc<Population<'a>>, Value>>,
     population_is_open: bool,
     members: Vec<MemberSlot>,

@@ -153,6 +153,18 @@ impl Program {
         &self.module(module).exprs[expr.0 as usize]
     }
 
+    /// True for a range such as `6..=40`, and for the name of a `let` with one.
+    pub(crate) fn is_range(&self, module: u16, expr: ExprId) -> bool {
+        let expr = match self.expr(module, expr) {
+            Expr::Def(def) => match &self.def(*def).kind {
+                DefKind::Let { ty: None, value } => self.expr(def.module, *value),
+                _ => return false,
+            },
+            expr => expr,
+        };
+        matches!(expr, Expr::Binary { op: super::BinaryOp::Range, .. })
+    }
+
     /// True if the value of a lookup such as `vault.token("a")` is secret.
     pub(crate) fn is_secret_lookup(&self, key: &str) -> bool {
         let path: Vec<&str> = key.split('(').next().unwrap_or_default().split('.').collect();

@@ -6,13 +6,14 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use crate::autoscale::Scaling;
 use crate::identity::{Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId};
 use crate::store::StateVersion;
 use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 4;
+pub const STATE_FORMAT: u32 = 5;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every write to each manager.
 pub const MAX_STATE_BYTES: usize = 16 << 10;
@@ -76,6 +77,9 @@ pub struct ClusterState {
     /// Members of each stateful service by ID. A member that is not here has to join the service first.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub services: BTreeMap<String, BTreeMap<String, ServiceMember>>,
+    /// Current counts of the groups with a range.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub scaling: BTreeMap<String, Scaling>,
     /// Reason of a pause, if an operator paused the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub paused: Option<String>,
@@ -390,6 +394,7 @@ impl ClusterState {
             failures: BTreeMap::new(),
             approvals: BTreeSet::new(),
             services: BTreeMap::new(),
+            scaling: BTreeMap::new(),
             paused: None,
             destroying: false,
             ended: BTreeSet::new(),
@@ -397,10 +402,11 @@ impl ClusterState {
     }
 
     /// Returns the oldest format that has everything in this state. Format 2 has the orders of operators, format 3 stateful services, format 4
-    /// the reason of a stopped update.
+    /// the reason of a stopped update, format 5 autoscaling.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if !self.scaling.is_empty() => 5,
             () if self.stopped_updates.values().any(|stopped| !stopped.why.is_empty()) => 4,
             () if !self.services.is_empty() => 3,
             () if self.approvals.iter().any(Approval::is_order) => 2,

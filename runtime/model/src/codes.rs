@@ -84,6 +84,7 @@ pages! {
     "KIT7059": "member is leaving its service",
     "KIT7060": "service of a new member does not start",
     "KIT7061": "waiting for a load balancer",
+    "KIT7062": "the autoscaling hook failed",
 }
 
 #[cfg(test)]

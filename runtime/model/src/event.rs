@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::action::{Call, CallId, Outcome};
+use crate::autoscale::HookRun;
 use crate::boot::BootFinding;
 use crate::clock::Now;
 use crate::cluster_state::{ClusterState, StateError, Versioned};
@@ -58,6 +59,8 @@ pub enum Event {
     EngineStopped(EffectId, Result<(), String>),
     /// Answer to [`Effect::StartLocalEngine`].
     EngineStarted(EffectId, Result<(), String>),
+    /// Answer to [`Effect::RunHook`]: the value as the hook wrote it, or its error.
+    HookAnswered(EffectId, Result<String, String>),
 }
 
 /// Effect for the driver, to be executed once.
@@ -106,6 +109,13 @@ pub enum Effect {
     StartLocalEngine {
         /// Number.
         id: EffectId,
+    },
+    /// Runs the autoscaling hook of a group. The driver always answers, at the latest after [`crate::HOOK_TIMEOUT_MS`].
+    RunHook {
+        /// Number.
+        id: EffectId,
+        /// The hook and its input.
+        run: HookRun,
     },
     /// Logs an entry.
     Report(Report),

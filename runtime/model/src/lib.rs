@@ -3,6 +3,7 @@
 //! The crate has no I/O, no clock and no provider names.
 
 mod action;
+mod autoscale;
 mod boot;
 mod clock;
 mod cluster_state;
@@ -22,6 +23,7 @@ mod traits;
 pub use ipnet::IpNet;
 
 pub use action::{Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome};
+pub use autoscale::{Autoscale, HOOK_TIMEOUT_MS, Hook, HookRun, Scaling};
 pub use boot::{
     BootDisk, BootDocument, BootFinding, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders,
     ServiceReport,

@@ -257,6 +257,9 @@ pub enum Condition {
         /// Member that removes it, once all members that stay are healthy.
         by: Option<Address>,
     },
+    HookFailed {
+        why: String,
+    },
     LeavingLoadBalancer {
         load_balancer: Address,
         left_ms: u64,
@@ -378,6 +381,7 @@ impl Condition {
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
+            Self::HookFailed { .. } => "KIT7062",
             Self::LeavingLoadBalancer { .. } | Self::JoiningLoadBalancer { .. } => "KIT7061",
         }
     }
@@ -474,6 +478,7 @@ impl fmt::Display for Condition {
                     after(left_ms)
                 )
             }
+            Self::HookFailed { why } => write!(f, "autoscaling is on hold: {why}"),
             Self::LeavingService { by: Some(by) } => write!(f, "leaving the service: {by} removes it"),
             Self::LeavingService { by: None } => {
                 write!(f, "leaves the service once all members that stay are healthy")

@@ -10,6 +10,7 @@ use ipnet::{IpNet, Ipv4Net};
 use kit_graph::{Graph, Instance, Population, Properties, Script, Value, parse_duration_ms, parse_percent};
 use serde::{Deserialize, Serialize};
 
+use crate::autoscale::Autoscale;
 use crate::identity::{Address, ContentHash, RevisionId};
 
 /// Fingerprints of secrets by name.
@@ -101,7 +102,7 @@ pub struct GroupSpec {
     pub machine: Arc<Instance>,
     /// Hash of the configuration of a machine without own fields.
     pub content: ContentHash,
-    /// Number of machines.
+    /// Number of machines. For a range, it is the minimum until [`Spec::scaled`] sets the current one.
     pub count: u32,
     /// Members in the order of the file. Empty for a group with a count.
     pub members: Vec<Address>,
@@ -117,6 +118,8 @@ pub struct GroupSpec {
     pub tasks: bool,
     /// Service of a stateful group.
     pub service: Option<Arc<ServiceSpec>>,
+    /// Bounds and hook of a group with a range.
+    pub autoscale: Option<Arc<Autoscale>>,
 }
 
 /// Stateful service of a group. Its members know each other, and each keeps its data on its own volume.
@@ -578,7 +581,11 @@ fn group_of(
     };
     let count = match &group.population {
         Population::Members(members) => u32::try_from(members.len()).unwrap_or(u32::MAX),
-        Population::Count(count) => *count,
+        Population::Count(count) | Population::Range { min: count, .. } => *count,
+    };
+    let autoscale = match group.population {
+        Population::Range { min, max } => Some(Autoscale::of(min, max, fields.get("autoscale")).map_err(error)?),
+        Population::Members(_) | Population::Count(_) => None,
     };
     Ok(GroupSpec {
         name: group.name.clone(),
@@ -593,6 +600,7 @@ fn group_of(
         labels,
         tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
         service,
+        autoscale: autoscale.map(Arc::new),
     })
 }
 

@@ -1,13 +1,13 @@
 //! Changes of the cluster state by an operator. None of them changes the epoch or the lease, so they never allow a
 //! controller to send requests.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, IpNet, Machine, MachineId, RevisionId,
-    SnapshotId, Spec, Token, VOLUME, overlap,
+    Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
+    RevisionId, Scaling, SnapshotId, Spec, Token, VOLUME, overlap,
 };
 
 /// Number of earlier revisions that are kept for a rollback. More would need too much space in the cluster state.
@@ -206,7 +206,19 @@ pub fn commit_revision(
     // A new revision retries what failed.
     next.failures.clear();
     next.stopped_updates.clear();
+    next.scaling = kept_counts(state, committed, new);
+    next.format = next.needed_format();
     Ok(next)
+}
+
+/// Returns the counts of the autoscaled groups of `new`. Each keeps the count that it has, within its new bounds.
+fn kept_counts(state: &ClusterState, committed: &Spec, new: &Spec) -> BTreeMap<String, Scaling> {
+    let kept = |(name, group): (&String, &GroupSpec)| {
+        let fixed = Scaling { count: committed.groups.get(name).map_or(0, |it| it.count), changed_wall_ms: None };
+        let before = state.scaling.get(name).copied().unwrap_or(fixed);
+        Some((name.clone(), Scaling { count: group.autoscale.as_ref()?.limit(before.count), ..before }))
+    };
+    new.groups.iter().filter_map(kept).collect()
 }
 
 /// Returns the revision of a rollback: the previous one, or the one with the ID prefix `wanted`, with or without `sha256:`.
@@ -508,8 +520,6 @@ fn same_pairing(
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
-
     use kit_graph::{Cluster, FORMAT_VERSION, Graph, Group, Member, Population};
     use kit_model::{ClusterUid, Failures};
 

@@ -5,12 +5,14 @@
 //! | `plan/member.rs` | the next step of one member or slot: from a dead machine to a ready node |
 //! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
 //! | `plan/groups.rs` | rolling updates, and slots of groups with a count |
+//! | `plan/autoscale.rs` | the count of groups with a range |
 //! | `plan/volume.rs` | the volume of a member |
 //! | `plan/data_volume.rs` | the second volume of a worker |
 //! | `plan/load_balancer.rs` | the targets of load balancers |
 //! | `plan/service.rs` | members of stateful services |
 //! | `plan/removal.rs` | members and slots that the revision no longer has |
 
+mod autoscale;
 mod data_volume;
 mod disruption;
 mod groups;
@@ -112,6 +114,7 @@ pub fn plan(
     if let Some(why) = &state.paused {
         return waits(Condition::Paused { why: why.clone() });
     }
+    let specs = &specs.scaled(state);
     let Some(spec) = specs.get(&state.revision) else {
         return waits(Condition::RevisionUnreadable { why: format!("{} is not loaded", state.revision) });
     };
@@ -159,6 +162,7 @@ pub fn plan(
         }
     }
     planner.remove_workers();
+    planner.autoscale();
     planner.update_targets();
     planner.take_snapshots();
     planner.finish_updates();

@@ -5,7 +5,7 @@ use std::mem::take;
 
 use kit_model::{
     Action, Address, Availability, BootFinding, Call, ClusterState, ErrorClass, Generation, Inventory, MachineId,
-    MachineState, Node, NodeId, Now, Outcome, Policy, Role, Spec, SwarmView,
+    MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
 };
 use serde::{Deserialize, Serialize};
 
@@ -54,6 +54,34 @@ pub struct ReconcileState {
     findings: BTreeMap<Address, BootFinding>,
     /// Refused creations that are not in the cluster state yet.
     refused: BTreeMap<Address, String>,
+    /// Last answer of the hook of each autoscaled group.
+    hook_answers: BTreeMap<String, HookAnswer>,
+}
+
+/// Result of one run of an autoscaling hook.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct HookAnswer {
+    /// Revision of the hook.
+    revision: RevisionId,
+    /// Count of the group when the run began.
+    pub(crate) count: u32,
+    /// Time of the answer.
+    pub(crate) at_ms: u64,
+    /// Wanted number of machines, or the error.
+    pub(crate) wanted: Result<u32, String>,
+}
+
+/// Reads the value of a hook, and rounds it up. A negative one is 0.
+#[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the cast saturates")]
+fn machines_in(value: &str) -> Result<u32, String> {
+    /// Rounding errors are smaller: 0.1 * 3 / 0.1 is not 3, but needs no fourth machine.
+    const TOLERANCE: f64 = 1e-9;
+    const QUOTED_CHARS: usize = 40;
+    let value = value.trim();
+    match value.parse::<f64>() {
+        Ok(number) if number.is_finite() => Ok((number - TOLERANCE).ceil() as u32),
+        _ => Err(format!("expected one number, found {:?}", value.chars().take(QUOTED_CHARS).collect::<String>())),
+    }
 }
 
 /// A machine or volume that complete listings do not show.
@@ -146,6 +174,24 @@ impl ReconcileState {
     /// Stores the boot reports of machines.
     pub fn hear_boots(&mut self, findings: &[(Address, BootFinding)]) {
         self.findings = findings.iter().cloned().collect();
+    }
+
+    /// Stores the value or error of the hook of `group`. It ran with the settings of `revision`, while the group had `count` machines.
+    pub fn hear_hook(
+        &mut self,
+        group: &str,
+        revision: RevisionId,
+        count: u32,
+        value: Result<String, String>,
+        now: Now,
+    ) {
+        let wanted = value.and_then(|value| machines_in(&value));
+        self.hook_answers.insert(group.to_owned(), HookAnswer { revision, count, at_ms: now.boot_ms, wanted });
+    }
+
+    /// Returns the last answer of the hook that `group` has in `revision`.
+    pub(crate) fn hook_answer(&self, group: &str, revision: &RevisionId) -> Option<&HookAnswer> {
+        self.hook_answers.get(group).filter(|answer| answer.revision == *revision)
     }
 
     fn observe_leader(&mut self, swarm: &SwarmView, now: Now) {

@@ -29,6 +29,20 @@ impl Specs {
         self.loaded.get(revision)
     }
 
+    /// Returns the committed revision with its current counts, if it is loaded.
+    pub(crate) fn committed(&self, state: &ClusterState) -> Option<Arc<Spec>> {
+        Some(self.get(&state.revision)?.scaled(state))
+    }
+
+    /// Returns the revisions with the current counts in the committed one. The others have their maximum, so that a repair can use the
+    /// last good revision for each slot.
+    #[must_use]
+    pub fn scaled(&self, state: &ClusterState) -> Self {
+        let scaled =
+            |spec: &Arc<Spec>| if spec.revision == state.revision { spec.scaled(state) } else { spec.at_maximum() };
+        self.loaded.values().map(scaled).collect()
+    }
+
     /// Returns the first revision in which the machine of `address` has this content.
     pub(crate) fn with_content(&self, address: &Address, content: &ContentHash) -> Option<&Spec> {
         self.loaded.values().map(Arc::as_ref).find(|spec| spec.content_of(address) == Some(content))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kit_model::{
     Address, Approval, Batch, ClusterState, Condition, Failures, Generation, MAX_STATE_BYTES, Operation, OperationKind,
-    Policy, RevisionId, ServiceMember, StoppedUpdate,
+    Policy, RevisionId, Scaling, ServiceMember, StoppedUpdate,
 };
 
 /// Maximum size of an operation in the cluster state: address, revision, two hashes and a machine ID.
@@ -196,6 +196,11 @@ impl StateUpdate {
     /// Sets the members of a stateful service.
     pub(crate) fn set_service(&mut self, group: &str, members: BTreeMap<String, ServiceMember>) {
         self.state.services.insert(group.to_owned(), members);
+    }
+
+    /// Sets the count of an autoscaled group.
+    pub(crate) fn set_scaling(&mut self, group: &str, scaling: Scaling) {
+        self.state.scaling.insert(group.to_owned(), scaling);
     }
 
     /// Forgets which machines a destruction terminated.

@@ -81,6 +81,7 @@ impl SimulatedCluster {
     /// # Errors
     /// When the runtime cannot apply it, or it is too large.
     pub fn new(graph: Graph) -> Result<Self, SimulatedClusterError> {
+        let graph = with_fixed_counts(graph);
         let machines: usize = graph.groups.iter().map(Group::count).sum();
         if machines > MAX_MACHINES {
             return Err(SimulatedClusterError::TooLarge(machines));
@@ -247,7 +248,9 @@ impl SimulatedCluster {
                 group.machine.properties.insert("image".to_owned(), Value::String(image));
             }
             match &mut group.population {
-                Population::Count(count) => *count = scaled(*count, edition.scale),
+                Population::Count(count) | Population::Range { min: count, .. } => {
+                    *count = scaled(*count, edition.scale)
+                }
                 Population::Members(members) => {
                     let is_stateful = self.spec.groups.get(&group.name).is_some_and(|group| group.service.is_some());
                     if is_stateful || self.spec.leader.as_ref() == Some(&group.name) {
@@ -311,6 +314,18 @@ fn successor(removed: &Member, times: u32) -> Member {
 
 fn image_of(machine: &Instance) -> &str {
     machine.properties.get("image").and_then(Value::as_str).unwrap_or("image")
+}
+
+/// Gives each group with a range its minimum, because a simulation never runs a hook.
+fn with_fixed_counts(mut graph: Graph) -> Graph {
+    let mut is_changed = false;
+    for group in &mut graph.groups {
+        if let Population::Range { min, .. } = group.population {
+            group.population = Population::Count(min);
+            is_changed = true;
+        }
+    }
+    if is_changed { graph.sealed() } else { graph }
 }
 
 /// Replaces the provider by the simulated one. Groups, members and addresses stay the same.

@@ -72,7 +72,7 @@ impl Operator {
         let commits =
             |head: &ClusterState| kit_planner::commit_revision(head, base, &committed, &new.spec, &can_change);
         if reached.head.as_ref().is_some_and(|head| commits(&head.value).is_ok()) {
-            self.update_resources(&committed, &new.spec, progress).await?;
+            self.update_resources(&committed, &new.spec.at_maximum(), progress).await?;
         }
         let commit = Commit { by: author(), at_wall_ms: self.backend.clock_now().wall_ms };
         self.change_head(Some(&committed), Some((&new.spec.revision, &new.bytes)), &|head| {
@@ -214,10 +214,11 @@ impl Operator {
         self.change_head(spec, None, &|head: &ClusterState| Ok(kit_planner::destroy(head, managers))).await
     }
 
-    /// Returns the specification of a stored revision.
-    pub(crate) async fn spec_at(&self, reached: &Reached, revision: &RevisionId) -> Result<Spec, OperatorError> {
+    /// Returns the specification of a stored revision, with the current counts.
+    pub(crate) async fn spec_at(&self, reached: &Reached, revision: &RevisionId) -> Result<Arc<Spec>, OperatorError> {
         let bytes = self.revision_at(reached, revision).await?;
-        spec_of(&bytes, revision).map_err(|why| unreadable(revision, &why))
+        let spec = Arc::new(spec_of(&bytes, revision).map_err(|why| unreadable(revision, &why))?);
+        Ok(reached.head.as_ref().map(|head| spec.scaled(&head.value)).unwrap_or(spec))
     }
 
     pub(super) async fn revision_at(

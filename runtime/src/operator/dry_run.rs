@@ -157,7 +157,7 @@ impl Operator {
             view.swarm.as_ref().map_err(|why| OperatorError::new(crate::codes::NO_MANAGER_ANSWERS, why.clone()))?;
         let mut plan = self.under_head(new, &view, inventory, swarm, head);
         plan.paused.clone_from(&head.paused);
-        plan.warnings = view.warnings(&new.spec);
+        plan.warnings = view.warnings(&new.spec.scaled(head));
         if head.revision != new.spec.revision {
             plan.values = self.changed_values(&view, &head.revision, new).await;
         }
@@ -204,15 +204,19 @@ impl Operator {
         specs.insert(Arc::clone(&new.spec));
         let provider = self.backend.provider();
         let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
-        let next = match specs.get(&head.revision) {
+        let scaled = |state: &ClusterState| Revision { spec: new.spec.scaled(state), ..new.clone() };
+        let next = match view.committed() {
             Some(committed) => {
-                match kit_planner::commit_revision(head, &head.revision, committed, &new.spec, &can_change) {
-                    Ok(next) => ClusterState { paused: None, ..next },
+                let next = match kit_planner::commit_revision(head, &head.revision, committed, &new.spec, &can_change) {
+                    Ok(next) => view.check_autoscaling(committed, &next).map(|()| next),
+                    Err(ChangeRefused::NothingChanged) => Ok(head.clone()),
+                    Err(refusal) => Err(refused(refusal)),
+                };
+                match next {
                     // The plan shows the steps after `kitc resume`, and the pause separately.
-                    Err(ChangeRefused::NothingChanged) => ClusterState { paused: None, ..head.clone() },
-                    Err(refusal) => {
-                        let mut shown = shown(new, Some(head), Some(committed), inventory, Plan::default());
-                        let error = refused(refusal);
+                    Ok(next) => ClusterState { paused: None, ..next },
+                    Err(error) => {
+                        let mut shown = shown(&scaled(head), Some(head), Some(committed), inventory, Plan::default());
                         shown.refused = Some(Refusal { code: error.code.to_owned(), why: error.message });
                         return shown;
                     }
@@ -220,6 +224,7 @@ impl Operator {
             }
             None => head.clone(),
         };
+        let new = &scaled(&next);
         let policy = self.backend.policy();
         let now = self.backend.clock_now();
         let memory = view.memory.as_ref().map_or_else(
@@ -233,7 +238,7 @@ impl Operator {
         let member = view.leader.clone().or_else(|| view.via.clone().ok()).unwrap_or_else(|| Address::from("operator"));
         let me = ControllerIdentity { member, boot_id: BootId::from("operator"), uid: Some(head.uid.clone()) };
         let plan = kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
-        let mut shown = shown(new, Some(head), specs.get(&head.revision).map(Arc::as_ref), inventory, plan);
+        let mut shown = shown(new, Some(head), view.committed().map(Arc::as_ref), inventory, plan);
         let managers = new.spec.leader_group();
         let interrupts = |change: &PlannedChange| {
             matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)

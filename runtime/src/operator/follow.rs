@@ -1,5 +1,6 @@
 //! Progress of a cluster until it is up to date.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{Address, ClusterState, Spec, Versioned};
@@ -53,15 +54,17 @@ impl Operator {
     /// If it takes longer than `patience`, or another revision is committed.
     pub async fn follow(
         &self,
-        spec: &Spec,
+        spec: &Arc<Spec>,
         patience: Duration,
         progress: &dyn Progress,
     ) -> Result<ClusterView, OperatorError> {
         let deadline = Instant::now() + patience;
-        let total = targets_of(spec);
         let mut lost = Lost::default();
         loop {
             let look = self.view(Some(spec)).await;
+            let head = look.as_ref().ok().and_then(|view| view.head.as_ref());
+            let spec = &head.map_or_else(|| Arc::clone(spec), |head| spec.scaled(&head.value));
+            let total = targets_of(spec);
             let waits = match look {
                 Ok(view) => match seen(spec, &view) {
                     Ok(found) if found.is_empty() => {

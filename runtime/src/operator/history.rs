@@ -24,7 +24,7 @@ pub struct HistoryEntry {
     pub at_wall_ms: Option<u64>,
     /// Groups that were completely updated to it.
     pub good_for: Vec<String>,
-    /// Number of machines by group. Empty if the revision cannot be read.
+    /// Number of machines by group, or the minimum of a range. Empty if the revision cannot be read.
     pub groups: BTreeMap<String, u32>,
     /// Values that differ from the previous revision. Empty for the first one, or if one of the two cannot be read.
     pub changed: Vec<ChangedValue>,

@@ -4,6 +4,7 @@
 
 mod account;
 mod author;
+mod autoscale;
 mod begin;
 mod change;
 mod changes;
@@ -38,6 +39,7 @@ use std::time::Duration;
 use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
 use tokio::time::timeout;
 
+pub use autoscale::AutoscaleReport;
 pub use begin::{Begun, random_uid};
 pub use change::{Change, Changed};
 pub use changes::{ChangeKind, PlannedChange};

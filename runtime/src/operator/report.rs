@@ -11,6 +11,7 @@ use kit_planner::ControllerRole;
 use serde::{Serialize, Serializer};
 
 use super::Operator;
+use super::autoscale::AutoscaleReport;
 use super::condition::ConditionReport;
 use super::destroyed::kept_volumes;
 use super::drift::{Drift, DriftKind, addresses_of, drift};
@@ -81,6 +82,9 @@ pub struct Report {
     pub members: Vec<MemberReport>,
     /// Declared resources.
     pub resources: Vec<ResourceReport>,
+    /// Groups with a range as their count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub autoscaling: Vec<AutoscaleReport>,
     /// Load balancers with their targets.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub load_balancers: BTreeMap<Address, LoadBalancer>,
@@ -285,6 +289,7 @@ impl Operator {
             conditions: conditions_of_no_member(conditions, &members, converged),
             members,
             resources: resources_of(view, spec),
+            autoscaling: view.autoscaling(),
             load_balancers: view.inventory.as_ref().map(|seen| seen.load_balancers.clone()).unwrap_or_default(),
             unmanaged: view
                 .inventory
@@ -329,14 +334,15 @@ fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Invent
     }
 }
 
-/// Conditions that belong to no member. In a converged cluster those of groups and resources are outdated.
+/// Conditions that belong to no member. In a converged cluster those of groups and resources are outdated, except the error of a hook.
 fn conditions_of_no_member(conditions: Conditions, members: &[MemberReport], converged: bool) -> Vec<ConditionReport> {
     let of_members: BTreeSet<&Address> = members.iter().map(|member| &member.address).collect();
-    let is_current = |address: &Option<Address>| match address {
+    let hook_failed = Condition::HookFailed { why: String::new() }.code();
+    let is_current = |condition: &ConditionReport| match &condition.address {
         None => true,
-        Some(address) => !converged && !of_members.contains(address),
+        Some(address) => condition.code == hook_failed || (!converged && !of_members.contains(address)),
     };
-    conditions.into_iter().filter(|(address, _)| is_current(address)).flat_map(|(_, conditions)| conditions).collect()
+    conditions.into_values().flatten().filter(is_current).collect()
 }
 
 fn resources_of(view: &ClusterView, spec: Option<&Spec>) -> Vec<ResourceReport> {

@@ -146,6 +146,7 @@ impl Operator {
                         specs.insert(Arc::new(spec));
                     }
                 }
+                specs = specs.scaled(&head.value);
             }
             swarm = timeout(self.patience(), reached.context.swarm.nodes())
                 .await
@@ -238,8 +239,8 @@ impl Operator {
     /// Returns the latest cluster state in the caches on this machine, with its specification.
     pub(super) async fn cached(&self, uid: &ClusterUid) -> Option<(Versioned<ClusterState>, Arc<Spec>)> {
         let (head, bytes) = self.cached_revision(uid).await?;
-        let spec = spec_of(&bytes, &head.value.revision).ok()?;
-        Some((head, Arc::new(spec)))
+        let spec = Arc::new(spec_of(&bytes, &head.value.revision).ok()?).scaled(&head.value);
+        Some((head, spec))
     }
 
     /// Returns the latest cluster state in the caches of controllers and operators on this machine, with its revision.

@@ -1,6 +1,6 @@
 //! Error output of a program, copied to standard error. Events quote its last line.
 
-use std::io::Write as _;
+use std::io::Write;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -21,14 +21,23 @@ pub(crate) struct ErrorOutput {
 }
 
 impl ErrorOutput {
-    pub(crate) fn copy(mut output: ChildStderr) -> Self {
+    pub(crate) fn copy(output: ChildStderr) -> Self {
+        Self::read(output, std::io::stderr())
+    }
+
+    /// Keeps only the end of the output, for a program that runs too often for the log.
+    pub(crate) fn keep(output: ChildStderr) -> Self {
+        Self::read(output, std::io::sink())
+    }
+
+    fn read(mut output: ChildStderr, mut copy: impl Write + Send + 'static) -> Self {
         let tail = Arc::new(Mutex::new(Vec::new()));
         let shared = Arc::clone(&tail);
         let copying = tokio::spawn(async move {
             let mut bytes = [0; 4096];
             while let Ok(count @ 1..) = output.read(&mut bytes).await {
                 // The program must not stop because nothing reads this output.
-                let _ = std::io::stderr().write_all(&bytes[..count]);
+                let _ = copy.write_all(&bytes[..count]);
                 let mut tail = shared.lock().unwrap_or_else(PoisonError::into_inner);
                 tail.extend_from_slice(&bytes[..count]);
                 let excess = tail.len().saturating_sub(MAX_BYTES);

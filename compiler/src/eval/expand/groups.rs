@@ -10,7 +10,7 @@ use super::super::{Evaluator, MAX_ELEMENTS};
 use super::rules::is_for_members;
 use super::{Entry, GroupState, MAX_ID_BYTES, MemberSlot, Population};
 use crate::codes;
-use crate::hir::{DefKind, DefRef, ExprId, Item, MemberDecl, MemberId};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId};
 use crate::names::{Name, own};
 use crate::value::{Data, Origin, Value};
 
@@ -71,7 +71,7 @@ impl<'a> Evaluator<'a> {
         machine
     }
 
-    /// The number of machines of a group.
+    /// The number of machines of a group. For a range it is the maximum, so that rules hold for the largest cluster.
     pub(crate) fn group_count(&mut self, def: DefRef) -> Value {
         let origin = Self::def_origin(def);
         if let Some(count) = &self.state(def).count {
@@ -109,10 +109,35 @@ impl<'a> Evaluator<'a> {
                 self.report.push(|_| error);
                 count = Value::new(Data::Error, count.origin);
             }
+            Data::Range(min, max) if 0 <= min && min <= max && max <= MAX_COUNT => {
+                self.state(def).min_count = Some(min);
+                count.data = Data::Int(max);
+            }
+            Data::Range(min, max) => {
+                let code = if min < 0 || min > max { codes::NEGATIVE_COUNT } else { codes::TOO_MUCH };
+                let message = || match min > max {
+                    true => format!("count is {min}..={max}, which is empty: write the minimum first"),
+                    false => format!("count is {min}..={max}: expected a range within 0..={MAX_COUNT}"),
+                };
+                count = self.fail(code, def.module, expr, message, None);
+            }
             _ => {}
         }
         self.state(def).count = Some(count.clone());
         count
+    }
+
+    /// True if the `count` of a group is a range. Without an `if`, that is known before its bounds are.
+    pub(super) fn has_range(&mut self, def: DefRef) -> Value {
+        let Some(expr) = self.count_field(def) else { return Value::new(Data::Bool(false), Self::def_origin(def)) };
+        let data = match self.group_count(def).data {
+            Data::Int(_) => Data::Bool(self.state(def).min_count.is_some()),
+            Data::Unknown(_) if !matches!(self.program.expr(def.module, expr), Expr::If { .. }) => {
+                Data::Bool(self.program.is_range(def.module, expr))
+            }
+            unresolved => unresolved,
+        };
+        Value::new(data, Origin::expr(def.module, expr))
     }
 
     fn group_cycle(&mut self, def: DefRef) -> Value {

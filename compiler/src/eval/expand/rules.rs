@@ -225,6 +225,9 @@ impl<'a> Evaluator<'a> {
             let value = self.eval(def.module, *value);
             self.check_role_script(*name, &value);
             fields[position] = self.field_value(value, &schema.fields[position]);
+            if program.names.text(*name) == "autoscale" {
+                self.check_hook(&mut fields[position]);
+            }
         }
         let outer = std::mem::replace(&mut self.base, self.stack.len());
         let (requires, names) = self.requires_of(role);
@@ -239,6 +242,24 @@ impl<'a> Evaluator<'a> {
         self.base = outer;
         if let Some(state) = self.groups.get_mut(&def) {
             state.role = fields;
+        }
+    }
+
+    /// Reports secrets and runtime fields in `autoscale`. Controllers read it from the revision, which has neither.
+    fn check_hook(&mut self, hook: &mut Value) {
+        let Data::Record(fields) = &hook.data else { return };
+        for (field, value) in fields.iter() {
+            if matches!(value.data, Data::Script(_)) {
+                self.check_role_script(*field, value);
+            } else if value.has_runtime_field() {
+                let (span, field) = (self.origin_span(value.origin), self.program.names.text(*field));
+                let message = || format!("`{field}` of `autoscale` is known only at run time");
+                self.report.error(codes::RUNTIME_VALUE_USED, span, message);
+            }
+        }
+        if hook.has_runtime_field() {
+            // The rules of the role would report it again.
+            hook.data = Data::Error;
         }
     }
 
@@ -294,7 +315,7 @@ impl<'a> Evaluator<'a> {
             true => self.any_machine(def, "data_volume", |volume| matches!(volume.data, Data::Config(_))),
             false => missing,
         };
-        [count, members, leads, machines, leader, reads_secrets, sets_role, has_data_volume]
+        [count, members, leads, machines, leader, reads_secrets, sets_role, has_data_volume, self.has_range(def)]
     }
 
     /// The record of the first machine of a group, for the rules of roles.

@@ -245,7 +245,9 @@ impl<'s> Planner<'s> {
             }
         }
         let (Some(first), Some(last)) = (chosen.first(), chosen.last()) else { return Ok(()) };
-        let was_used = |it: &&MemberContext<'s>| it.observed.dead().is_some() || !it.observed.nodes.is_empty();
+        // Providers still list the machines that autoscaling removed. A machine that failed also has a node.
+        let has_failed = |it: &MemberContext<'s>| it.observed.dead().is_some() && group.autoscale.is_none();
+        let was_used = |it: &&MemberContext<'s>| has_failed(it) || !it.observed.nodes.is_empty();
         let kind = if chosen.iter().any(was_used) { OperationKind::Repair } else { OperationKind::Create };
         let revision = self.repair_revision(group, &last.address, None);
         if chosen.len() == 1 {

@@ -192,5 +192,6 @@ pub(super) fn group_without_spec(role: Role) -> GroupSpec {
         labels: BTreeMap::new(),
         tasks: true,
         service: None,
+        autoscale: None,
     }
 }

@@ -1,5 +1,6 @@
 //! State machine of one controller: observe, plan, commit the cluster state, send requests. Events go in, effects come out.
 
+mod hooks;
 mod observe;
 mod quorum_recovery;
 mod send;
@@ -38,6 +39,7 @@ pub struct Reconciler {
     observing: Option<Pending>,
     writing: Option<Writing>,
     requests: Option<SentRequests>,
+    hooks: BTreeMap<EffectId, hooks::RunningHook>,
     lease_guard: LeaseGuard,
     /// True while the local Docker Engine reports itself as leader.
     leads: bool,
@@ -126,6 +128,7 @@ impl Reconciler {
             observing: None,
             writing: None,
             requests: None,
+            hooks: BTreeMap::new(),
             lease_guard: LeaseGuard::closed(),
             leads: false,
             recovery_until_ms: 0,
@@ -200,6 +203,7 @@ impl Reconciler {
             Event::Revision(id, revision, answer) => self.revision_loaded(id, revision, answer, now, &mut out),
             Event::Committed(id, result) => self.committed(id, result, now, &mut out),
             Event::Called(id, outcome) => self.answered(id, &outcome, now, &mut out),
+            Event::HookAnswered(id, value) => self.hook_answered(id, value, now),
             Event::EngineStopped(id, answer) => self.engine_stopped(id, answer, now, &mut out),
             Event::EngineStarted(_, Err(why)) => {
                 let text = format!("cannot start the local Docker Engine: {why}");
@@ -239,7 +243,7 @@ impl Reconciler {
         }
     }
 
-    /// Starts the next observation when it is due and nothing is pending.
+    /// Starts the next observation when it is due and nothing is pending, and the hooks that are due.
     fn schedule(&mut self, now: Now, out: &mut Vec<Effect>) {
         let timeout_ms = self.timeout_ms();
         let pending = [
@@ -258,6 +262,7 @@ impl Reconciler {
                 now.boot_ms + timeout_ms
             }
         };
+        let boot_ms = self.start_hooks(now, out).map_or(boot_ms, |hook_ms| hook_ms.min(boot_ms));
         out.push(Effect::WakeAt { boot_ms });
     }
 
@@ -317,6 +322,7 @@ fn level_of(condition: &Condition) -> Level {
         | Condition::OperatorTerminates { .. }
         | Condition::ListingFailed { .. }
         | Condition::SwarmUnreadable { .. }
+        | Condition::HookFailed { .. }
         | Condition::Backoff { .. }
         | Condition::OutcomeUnknown { .. } => Level::Warn,
         _ => Level::Info,

@@ -7,6 +7,7 @@ use kit_model::{
     LeaseState, Level, Now, Observation, RevisionId, Spec, StateError, StoreError, SwarmView, Versioned,
 };
 
+use super::hooks::count_changes;
 use super::{ControllerRole, Pending, Reconciler, SeenState, Then, Writing, report};
 use crate::identity::identify_nodes;
 use crate::lease_guard::LeaseGuard;
@@ -31,6 +32,7 @@ impl Reconciler {
         // Only the controller on the leader logs the changes of operators.
         if let (Some(former), Some(seen), Leadership::Leader) = (&former, &self.seen, &seen.leadership) {
             out.extend(operator_changes(&former.state.value, &seen.state.value));
+            out.extend(count_changes(&former.state.value, &seen.state.value));
         }
         if let Some(Ok(inventory)) = &seen.inventory {
             self.last.inventory = Some(Arc::clone(inventory));
@@ -188,7 +190,7 @@ impl Reconciler {
         now: Now,
         out: &mut Vec<Effect>,
     ) {
-        let Some(spec) = self.specs.get(&state.value.revision).cloned() else { return };
+        let Some(spec) = self.specs.committed(&state.value) else { return };
         let timers = self.reconcile_state.get_or_insert_with(|| ReconcileState::new(now));
         timers.hear_boots(&seen.boot_findings);
         timers.observe(&spec, inventory, swarm, &state.value, now, &self.policy);

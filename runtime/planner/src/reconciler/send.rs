@@ -7,6 +7,7 @@ use kit_model::{
     LeaseState, Level, Now, Outcome, Plan, Step, Versioned,
 };
 
+use super::hooks::count_changes;
 use super::{Pending, Reconciler, SeenState, SentRequests, Then, Writing, report};
 use crate::lease_guard::LeaseGuard;
 
@@ -16,7 +17,9 @@ impl Reconciler {
         let Versioned { version, value: state } = state;
         let is_busy = !state.operations.is_empty() || !state.batches.is_empty();
         let changes = plan.head.is_some();
-        let is_idle = !changes && plan.steps.is_empty() && !is_busy && plan.blocked.is_empty();
+        // More observations do not help a hook that fails.
+        let is_waiting = plan.blocked.iter().any(|one| !matches!(one.reason, Condition::HookFailed { .. }));
+        let is_idle = !changes && plan.steps.is_empty() && !is_busy && !is_waiting;
         self.last.converged = is_idle && plan.transfer_leadership.is_none();
         let then = if let Some(address) = &plan.transfer_leadership {
             Then::TransferLeadership(address.clone())
@@ -88,6 +91,7 @@ impl Reconciler {
         self.unknown_writes = 0;
         let epoch = writing.state.epoch;
         let state = Versioned { version, value: *writing.state };
+        out.extend(self.seen.iter().flat_map(|seen| count_changes(&seen.state.value, &state.value)));
         self.seen = Some(SeenState { state, first_ms: now.boot_ms });
         if let Some(reconcile_state) = &mut self.reconcile_state {
             reconcile_state.forget_refused();

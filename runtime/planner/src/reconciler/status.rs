@@ -89,6 +89,9 @@ pub struct GroupStatus {
     pub count: u32,
     /// Number of healthy members.
     pub whole: u32,
+    /// Last answer of its autoscaling hook.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wanted: Option<u32>,
 }
 
 impl Reconciler {
@@ -121,13 +124,15 @@ impl Reconciler {
 
     fn add_members(&self, status: &mut Status, inventory: &Inventory) {
         let Some(state) = self.seen.as_ref().map(|seen| &seen.state.value) else { return };
-        let Some(spec) = self.specs.get(&state.revision) else { return };
+        let Some(spec) = &self.specs.committed(state) else { return };
         let nothing = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, self.last.swarm.as_deref().unwrap_or(&nothing));
         for group in spec.groups.values() {
             let healthy = group.addresses().filter(|address| observed.is_healthy(address)).count();
             let whole = u32::try_from(healthy).unwrap_or(u32::MAX);
-            status.groups.insert(group.name.clone(), GroupStatus { count: group.count, whole });
+            let answer = self.reconcile_state.as_ref().and_then(|it| it.hook_answer(&group.name, &spec.revision));
+            let wanted = answer.and_then(|answer| answer.wanted.clone().ok());
+            status.groups.insert(group.name.clone(), GroupStatus { count: group.count, whole, wanted });
         }
         for (address, member) in &spec.members {
             let seen = observed.member(address);

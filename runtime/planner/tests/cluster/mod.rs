@@ -32,6 +32,8 @@ pub struct TestCluster {
     pub me: ControllerIdentity,
     pub policy: Policy,
     pub findings: Vec<(Address, BootFinding)>,
+    /// Last answer of the hook of `workers`: its revision, the count that it saw, its value and its time in seconds.
+    pub hook: Option<(RevisionId, u32, Result<String, String>, u64)>,
     /// Times of observations in seconds. The last one is that of the plan.
     pub observations: Vec<u64>,
     /// Result of all observations before the last one, if it differs.
@@ -74,6 +76,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         labels: BTreeMap::new(),
         tasks: true,
         service: None,
+        autoscale: None,
     };
     Spec {
         cluster: "demo".to_owned(),
@@ -124,6 +127,15 @@ fn set_field(spec: &mut Spec, group: &str, field: &str, json: &str) {
     for machine in members.chain(spec.groups.get_mut(group).map(|group| &mut group.machine)) {
         Arc::make_mut(machine).properties.insert(field.to_owned(), serde_json::from_str(json).expect("a value"));
     }
+}
+
+/// Gives the workers a range, with the default interval and cool-down.
+fn set_range(spec: &mut Spec, min: u32, max: u32) {
+    let hook = kit_model::Hook::Prometheus { url: String::new(), query: String::new() };
+    let workers = spec.groups.get_mut("workers").expect("the workers");
+    workers.count = min;
+    workers.autoscale =
+        Some(Arc::new(kit_model::Autoscale { min, max, hook, interval_ms: 30_000, cooldown_ms: 300_000 }));
 }
 
 /// Adds the worker `db.s1`, which has a volume.
@@ -190,6 +202,7 @@ impl TestCluster {
             },
             policy: Policy::default(),
             findings: Vec::new(),
+            hook: None,
             observations: vec![0, 900],
             earlier: None,
         }
@@ -267,6 +280,9 @@ impl TestCluster {
                         content: "web".into(),
                         depends_on: Vec::new(),
                     });
+                }
+                if let Some((min, max)) = after("workers").and_then(|count| count.split_once("..=")) {
+                    set_range(&mut made, min.parse().expect("a minimum"), max.parse().expect("a maximum"));
                 }
                 if has("database") {
                     add_database(&mut made);
@@ -498,6 +514,23 @@ impl TestCluster {
                 let id = self.machine(&address(1)).id.clone();
                 self.inventory.ending.insert(id);
             }
+            "count" => {
+                let changed_wall_ms = after("changed").map(|seconds| at(seconds.parse().expect("a time")).wall_ms);
+                let scaling = kit_model::Scaling { count: words[1].parse().expect("a count"), changed_wall_ms };
+                self.state.scaling.insert("workers".to_owned(), scaling);
+                self.state.format = self.state.needed_format();
+            }
+            "hook" => {
+                let count = after("saw").map_or(self.state.scaling["workers"].count, |it| it.parse().expect("a count"));
+                let value = if words[1] == "fails" { Err(words[2..].join(" ")) } else { Ok(words[2].to_owned()) };
+                let seconds = after("at").map_or(900, |seconds| seconds.parse().expect("a time"));
+                self.hook = Some((self.state.revision.clone(), count, value, seconds));
+            }
+            "commit" => {
+                let (committed, new) = (&self.specs[self.state.revision.as_str()], &self.specs[words[1]]);
+                let next = kit_planner::commit_revision(&self.state, &committed.revision, committed, new, &|_, _| true);
+                self.state = next.expect("an allowed change");
+            }
             "paused" => self.state.paused = Some(words[1..].join(" ")),
             "destroying" => {
                 self.state.destroying = true;
@@ -531,7 +564,7 @@ impl TestCluster {
         let last = *self.observations.last().unwrap_or(&0);
         let mut inventory = sorted(&self.inventory);
         let mut earlier = self.earlier.as_ref().map(|(seen, swarm)| (sorted(seen), swarm));
-        let spec = &self.specs[self.state.revision.as_str()];
+        let spec = &self.specs[self.state.revision.as_str()].scaled(&self.state);
         let mut now = Now::default();
         let mut next = self.observations.first().copied().unwrap_or(0);
         for observation in &self.observations {
@@ -547,6 +580,9 @@ impl TestCluster {
                 reconcile_state.observe(spec, seen, swarm, &self.state, now, &self.policy);
             }
             next = *observation;
+        }
+        if let Some((revision, count, value, seconds)) = self.hook.clone() {
+            reconcile_state.hear_hook("workers", revision, count, value, at(seconds));
         }
         (reconcile_state, inventory, now)
     }
@@ -699,6 +735,10 @@ fn changes(text: &mut String, before: &ClusterState, after: &ClusterState) {
             stage => format!("{id} ({stage:?})"),
         };
         let _ = writeln!(text, "  {group}: members {}", members.iter().map(member).collect::<Vec<_>>().join(", "));
+    }
+    for (group, scaling) in after.scaling.iter().filter(|(group, it)| before.scaling.get(*group) != Some(*it)) {
+        let changed = scaling.changed_wall_ms.map(|ms| format!(", changed at {}", (ms - at(0).wall_ms) / 1000));
+        let _ = writeln!(text, "  {group}: count {}{}", scaling.count, changed.unwrap_or_default());
     }
     for (address, failures) in &after.failures {
         if before.failures.get(address) != Some(failures) {

@@ -84,6 +84,8 @@ impl Simulation {
                 let result = self.cloud.start_engine(member, self.at_ms);
                 self.reply(member, process, 500, Event::EngineStarted(id, result));
             }
+            // Simulated clusters have fixed counts.
+            Effect::RunHook { .. } => {}
             Effect::Report(report) => {
                 let who = Who::Controller(member.clone());
                 let address = report.address.as_ref();

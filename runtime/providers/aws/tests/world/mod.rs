@@ -192,6 +192,7 @@ pub fn spec(world: &World) -> Spec {
             labels: BTreeMap::new(),
             tasks: true,
             service: None,
+            autoscale: None,
         };
         (member.group.clone(), group)
     };

@@ -1,0 +1,114 @@
+//! Groups with a range as their count. The revision has the bounds, and the cluster state has the current count.
+
+use std::sync::Arc;
+
+use kit_graph::{Script, Value, parse_duration_ms};
+use serde::{Deserialize, Serialize};
+
+use crate::cluster_state::ClusterState;
+use crate::spec::Spec;
+
+/// Maximum time of one run of a hook.
+pub const HOOK_TIMEOUT_MS: u64 = 10_000;
+
+/// Autoscaling settings of a group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Autoscale {
+    /// Minimum number of machines.
+    pub min: u32,
+    /// Maximum number of machines.
+    pub max: u32,
+    /// Source of the wanted number.
+    pub hook: Hook,
+    /// Time between two runs of the hook.
+    pub interval_ms: u64,
+    /// Minimum time between two changes of the count.
+    pub cooldown_ms: u64,
+}
+
+/// Source of the wanted number of machines.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Hook {
+    /// A script that prints it.
+    Command(Script),
+    /// A query with one value.
+    Prometheus {
+        /// URL of the server.
+        url: String,
+        /// PromQL expression.
+        query: String,
+    },
+}
+
+/// Input of one run of a hook.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HookRun {
+    /// Name of the group.
+    pub group: String,
+    /// Its current count.
+    pub count: u32,
+    /// Its settings.
+    pub autoscale: Arc<Autoscale>,
+}
+
+/// Current count of an autoscaled group, in the cluster state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Scaling {
+    /// Number of machines.
+    pub count: u32,
+    /// Time of the last change by the hook, in milliseconds since 1970 by the clock of the controller.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub changed_wall_ms: Option<u64>,
+}
+
+impl Autoscale {
+    /// Reads the field `autoscale` of a group with the range `min..=max`.
+    pub(crate) fn of(min: u32, max: u32, fields: Option<&Value>) -> Result<Self, String> {
+        let fields = fields.filter(|_| min <= max).ok_or("its count must be a range of machines with `autoscale`")?;
+        let text = |name: &str| fields.get(name).and_then(Value::as_str).ok_or(format!("autoscale has no {name}"));
+        let duration = |name: &str| parse_duration_ms(text(name)?).map_err(|wrong| format!("{name}: {wrong}"));
+        let hook = match fields.get("command") {
+            Some(Value::Script(script)) => Hook::Command(Script::clone(script)),
+            _ => Hook::Prometheus { url: text("prometheus")?.to_owned(), query: text("query")?.to_owned() },
+        };
+        Ok(Self { min, max, hook, interval_ms: duration("interval")?, cooldown_ms: duration("cooldown")? })
+    }
+
+    /// Returns the number within the bounds that is nearest to `count`.
+    #[must_use]
+    pub fn limit(&self, count: u32) -> u32 {
+        count.clamp(self.min, self.max)
+    }
+
+    /// Returns the time until the count may change again.
+    #[must_use]
+    pub fn cooldown_left_ms(&self, scaling: &Scaling, now_wall_ms: u64) -> u64 {
+        scaling.changed_wall_ms.map_or(0, |at_ms| self.cooldown_ms.saturating_sub(now_wall_ms.saturating_sub(at_ms)))
+    }
+}
+
+impl Spec {
+    /// Returns the revision with the current counts of its autoscaled groups. Only this function reads them from the cluster state.
+    #[must_use]
+    pub fn scaled(self: &Arc<Self>, state: &ClusterState) -> Arc<Self> {
+        self.with_counts(|group| state.scaling.get(group).map_or(0, |scaling| scaling.count))
+    }
+
+    /// Returns the revision with every slot that its autoscaled groups can have.
+    #[must_use]
+    pub fn at_maximum(self: &Arc<Self>) -> Arc<Self> {
+        self.with_counts(|_| u32::MAX)
+    }
+
+    fn with_counts(self: &Arc<Self>, count_of: impl Fn(&str) -> u32) -> Arc<Self> {
+        let mut spec = Arc::clone(self);
+        for (name, group) in &self.groups {
+            let count = group.autoscale.as_ref().map_or(group.count, |autoscale| autoscale.limit(count_of(name)));
+            if count != group.count {
+                Arc::make_mut(&mut spec).groups.entry(name.clone()).and_modify(|group| group.count = count);
+            }
+        }
+        spec
+    }
+}

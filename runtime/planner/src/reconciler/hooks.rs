@@ -1,0 +1,69 @@
+//! Runs of autoscaling hooks. No observation, plan or request waits for one.
+
+use std::sync::Arc;
+
+use kit_model::{Address, ClusterState, Effect, EffectId, HookRun, Level, Now, RevisionId};
+
+use super::{ControllerRole, Reconciler, report};
+use crate::reconcile_state::ReconcileState;
+
+/// A hook that has not answered yet.
+#[derive(Debug, Clone)]
+pub(super) struct RunningHook {
+    group: String,
+    revision: RevisionId,
+    count: u32,
+}
+
+impl Reconciler {
+    /// Starts the hooks that are due, if this controller manages the cluster. Returns the time when the next one is due.
+    pub(super) fn start_hooks(&mut self, now: Now, out: &mut Vec<Effect>) -> Option<u64> {
+        let state = &self.seen.as_ref()?.state.value;
+        if self.role != ControllerRole::LeaseHolder || state.paused.is_some() || state.destroying {
+            return None;
+        }
+        let (spec, answers) = (self.specs.committed(state)?, self.reconcile_state.as_ref()?);
+        let (mut due, mut next_ms) = (Vec::new(), None);
+        for group in spec.groups.values() {
+            let is_idle = || !self.hooks.values().any(|running| running.group == group.name);
+            let Some(autoscale) = group.autoscale.as_ref().filter(|_| is_idle()) else { continue };
+            let answer = answers.hook_answer(&group.name, &spec.revision);
+            match answer.map(|answer| answer.at_ms.saturating_add(autoscale.interval_ms)) {
+                Some(due_ms) if now.boot_ms < due_ms => next_ms = Some(due_ms.min(next_ms.unwrap_or(u64::MAX))),
+                _ => due.push(HookRun {
+                    group: group.name.clone(),
+                    count: group.count,
+                    autoscale: Arc::clone(autoscale),
+                }),
+            }
+        }
+        for run in due {
+            let id = self.effect_id();
+            let running = RunningHook { group: run.group.clone(), revision: spec.revision.clone(), count: run.count };
+            self.hooks.insert(id, running);
+            out.push(Effect::RunHook { id, run });
+        }
+        next_ms
+    }
+
+    /// Stores the answer of a hook. A new one is planned at once.
+    pub(super) fn hook_answered(&mut self, id: EffectId, value: Result<String, String>, now: Now) {
+        let (Some(hook), Some(answers)) = (self.hooks.remove(&id), &mut self.reconcile_state) else { return };
+        let wanted = |answers: &ReconcileState| Some(answers.hook_answer(&hook.group, &hook.revision)?.wanted.clone());
+        let before = wanted(answers);
+        answers.hear_hook(&hook.group, hook.revision.clone(), hook.count, value, now);
+        if wanted(answers) != before {
+            self.observe_in(0, now);
+        }
+    }
+}
+
+/// Returns a log entry for each autoscaled group with another count than before.
+pub(super) fn count_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
+    let changes = now.scaling.iter().filter_map(|(group, scaling)| {
+        let before = before.scaling.get(group).filter(|before| before.count != scaling.count)?;
+        let text = format!("count changed from {} to {}", before.count, scaling.count);
+        Some(report(Level::Info, "scaled", Some(Address::from(group.as_str())), text))
+    });
+    changes.collect()
+}

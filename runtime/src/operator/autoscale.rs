@@ -1,0 +1,75 @@
+//! Autoscaled groups, as `kitc status` shows them.
+
+use std::fmt;
+
+use kit_model::{ClusterState, GroupSpec, Spec, short_duration};
+use serde::Serialize;
+
+use super::view::ClusterView;
+use crate::codes;
+use crate::error::OperatorError;
+
+/// State of one autoscaled group.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct AutoscaleReport {
+    /// The group.
+    pub group: String,
+    /// Its current count.
+    pub count: u32,
+    /// Minimum of its range.
+    pub min: u32,
+    /// Maximum of its range.
+    pub max: u32,
+    /// Last answer of its hook. None if it failed, or the leader's status is not visible.
+    pub wanted: Option<u32>,
+    /// Time until the count may change again.
+    pub cooldown_left_ms: u64,
+}
+
+impl fmt::Display for AutoscaleReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Autoscaling {}: count {} ({} to {})", self.group, self.count, self.min, self.max)?;
+        if let Some(wanted) = self.wanted {
+            write!(f, ", the hook wants {wanted}")?;
+        }
+        match self.cooldown_left_ms {
+            0 => Ok(()),
+            left_ms => write!(f, ", cool-down ends in {}", short_duration(left_ms)),
+        }
+    }
+}
+
+impl ClusterView {
+    /// Returns the autoscaled groups of the committed revision.
+    pub(super) fn autoscaling(&self) -> Vec<AutoscaleReport> {
+        let leader = self.leader.as_ref().and_then(|leader| self.replicas.get(leader));
+        let report = |group: &GroupSpec| {
+            let autoscale = group.autoscale.as_ref()?;
+            let scaling = self.head.as_ref()?.value.scaling.get(&group.name);
+            Some(AutoscaleReport {
+                group: group.name.clone(),
+                count: group.count,
+                min: autoscale.min,
+                max: autoscale.max,
+                wanted: leader.and_then(|leader| leader.status.groups.get(&group.name)?.wanted),
+                cooldown_left_ms: scaling.map_or(0, |scaling| autoscale.cooldown_left_ms(scaling, self.at.wall_ms)),
+            })
+        };
+        self.committed().into_iter().flat_map(|spec| spec.groups.values()).filter_map(report).collect()
+    }
+
+    /// Checks that the visible controllers of `spec` support the autoscaling in `next`. An older one would stop all repairs.
+    pub(super) fn check_autoscaling(&self, spec: &Spec, next: &ClusterState) -> Result<(), OperatorError> {
+        // The controllers of simulated managers run in this program.
+        if next.scaling.is_empty() || !self.replicas_elsewhere {
+            return Ok(());
+        }
+        let mut managers = spec.leader_group().into_iter().flat_map(|group| &group.members);
+        let Some(old) = managers.find(|it| self.replicas.get(*it).is_some_and(|it| it.state_format < next.format))
+        else {
+            return Ok(());
+        };
+        let why = format!("the kitc on {old} is too old for autoscaling: run `kitc upgrade` before you add the range");
+        Err(OperatorError::new(codes::CHANGE_REFUSED, why))
+    }
+}
