@@ -1,6 +1,7 @@
 //! Join tickets of new machines, and how a machine verifies the managers.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -205,6 +206,10 @@ pub struct SwarmPin {
     /// documents of older versions, where every manager matches.
     #[serde(default)]
     pub managers: Vec<NodeId>,
+    /// IP addresses that these managers advertise. They show where to ask, and prove nothing. The leader may be a manager that the revision no
+    /// longer has.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub ips: Vec<IpAddr>,
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -260,7 +265,12 @@ mod tests {
     fn secrets_are_not_printed_but_serialized() {
         let entry = BootEntry {
             ticket: Ticket::of(&key(1), &"u".into(), &"managers.m2".into(), Generation(4)),
-            pin: SwarmPin { swarm: "s".to_owned(), ca: vec![CaDigest::of_der(b"x")], managers: vec!["n".into()] },
+            pin: SwarmPin {
+                swarm: "s".to_owned(),
+                ca: vec![CaDigest::of_der(b"x")],
+                managers: vec!["n".into()],
+                ips: Vec::new(),
+            },
         };
         let text = serde_json::to_string(&entry).unwrap();
         assert_eq!(serde_json::from_str::<BootEntry>(&text).unwrap(), entry);

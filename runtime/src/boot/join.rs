@@ -66,12 +66,10 @@ impl Entering {
             .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", place.display())))?;
         let (uid, address) = (document.uid.clone(), document.address.clone());
         let from = if document.manager { Some(own_address::of_manager(document)?) } else { None };
-        // Without its own address.
-        let managers = document.manager_ips.iter().filter(|ip| Some(**ip) != from);
         Ok(Some(Self {
             request: Request::new(uid, address, document.generation, entry.ticket, nonce),
+            managers: join_services(&document.manager_ips, &entry.pin, from),
             pin: entry.pin,
-            managers: managers.map(|ip| SocketAddr::new(*ip, PORT)).collect(),
             from,
             due: Instant::now(),
             pause: ASK_AGAIN_AFTER.0,
@@ -140,7 +138,7 @@ impl Entering {
 
     /// Sends the next reports to the managers that these orders name. They may have changed since the machine was created.
     pub(super) fn follow(&mut self, orders: &ServiceOrders) {
-        self.managers = orders.managers.iter().map(|ip| SocketAddr::new(*ip, PORT)).collect();
+        self.managers = join_services(&orders.managers, &orders.pin, self.from);
         self.pin = orders.pin.clone();
     }
 
@@ -166,6 +164,12 @@ impl Entering {
         }
         None
     }
+}
+
+/// Returns the addresses to ask: the managers of the revision, then those that are still in the Swarm. `own` is left out.
+fn join_services(of_revision: &[IpAddr], pin: &SwarmPin, own: Option<IpAddr>) -> Vec<SocketAddr> {
+    let leaving = pin.ips.iter().filter(|ip| !of_revision.contains(ip));
+    of_revision.iter().chain(leaving).filter(|ip| Some(**ip) != own).map(|ip| SocketAddr::new(*ip, PORT)).collect()
 }
 
 /// Moves `leader` to the front of the queue.
@@ -332,6 +336,14 @@ pub(super) mod tests {
         let Asked::Granted(welcomed) = entering.ask().await else { panic!("{}", entering.said) };
         assert_eq!(welcomed.ip, ip(9));
         assert_eq!(managers.asked(), [2, 4]);
+        drop(managers);
+
+        // The revision no longer has the leader, which stays until this machine has joined.
+        let mut managers = Managers::saying(vec![elsewhere(None), welcome()]).await;
+        managers.document.manager_ips = vec![ip(1)];
+        managers.document.entry.as_mut().unwrap().pin.ips = vec![ip(1), ip(2)];
+        assert!(matches!(managers.entering().ask().await, Asked::Granted(_)));
+        assert_eq!(managers.asked(), [1, 2]);
         drop(managers);
 
         // Without a leader, all managers are asked once before each pause.

@@ -303,7 +303,12 @@ async fn new_machine_gets_ticket_except_during_recovery() {
     let ticket = Ticket::of(&TicketKey::new([1; 32]), &"u".into(), &"managers.m2".into(), Generation(4));
     let entry = BootEntry {
         ticket,
-        pin: SwarmPin { swarm: "s".to_owned(), ca: vec![CaDigest::of_der(b"x")], managers: Vec::new() },
+        pin: SwarmPin {
+            swarm: "s".to_owned(),
+            ca: vec![CaDigest::of_der(b"x")],
+            managers: Vec::new(),
+            ips: Vec::new(),
+        },
     };
     let world = Arc::new(World { entry: Some(entry.clone()), ..World::default() });
     let executor = executor(&world, directory.path());

@@ -77,7 +77,12 @@ pub(crate) fn write_certificates(directory: &Path) -> SwarmPin {
 }
 
 fn pin(ca: &Ca) -> SwarmPin {
-    SwarmPin { swarm: SWARM.to_owned(), ca: vec![CaDigest::of_der(ca.der())], managers: vec!["n1".into()] }
+    SwarmPin {
+        swarm: SWARM.to_owned(),
+        ca: vec![CaDigest::of_der(ca.der())],
+        managers: vec!["n1".into()],
+        ips: Vec::new(),
+    }
 }
 
 /// Handler that accepts and records all requests.
@@ -325,6 +330,6 @@ async fn refused_connection_is_unreachable() {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
     let at = listener.local_addr().unwrap();
     drop(listener);
-    let pin = SwarmPin { swarm: SWARM.to_owned(), ca: Vec::new(), managers: Vec::new() };
+    let pin = SwarmPin { swarm: SWARM.to_owned(), ca: Vec::new(), managers: Vec::new(), ips: Vec::new() };
     assert!(matches!(ask(at, None, &pin, &request()).await, Err(AskError::Unreachable(_))));
 }

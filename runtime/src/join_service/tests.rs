@@ -177,7 +177,7 @@ impl Tokens for World {
     }
 
     async fn pin(&self) -> Result<SwarmPin, String> {
-        Ok(SwarmPin { swarm: "s".to_owned(), ca: Vec::new(), managers: Vec::new() })
+        Ok(SwarmPin { swarm: "s".to_owned(), ca: Vec::new(), managers: Vec::new(), ips: Vec::new() })
     }
 
     async fn token(&self, role: NodeRole) -> Result<SecretText, String> {

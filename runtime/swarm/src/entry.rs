@@ -136,24 +136,26 @@ impl Engine {
         let certificates = Pem::iter_from_buffer(root.as_bytes()).take(MAX_CA_CERTIFICATES);
         let ca: Vec<CaDigest> =
             certificates.filter_map(Result::ok).map(|pem| CaDigest::of_der(&pem.contents)).collect();
-        let managers = self.managers().await?;
+        let (managers, ips) = self.managers().await?;
         match swarm.id {
             Some(swarm) if !swarm.is_empty() && !ca.is_empty() && !managers.is_empty() => {
-                Ok(SwarmPin { swarm, ca, managers })
+                Ok(SwarmPin { swarm, ca, managers, ips })
             }
             _ => Err(EngineError::Silent("Docker did not return the Swarm's ID, CA and managers".to_owned())),
         }
     }
 
-    /// Returns the node IDs of the voting managers, in order.
-    async fn managers(&self) -> Result<Vec<NodeId>, EngineError> {
+    /// Returns the node IDs of the voting managers, and the IP addresses that they advertise. Both are sorted.
+    async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
         let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
         let options = Some(ListNodesOptions { filters });
         let nodes = self.ask(LOOK_PATIENCE, async |docker| docker.list_nodes(options).await).await?;
+        let addresses = nodes.iter().filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
+        let ips: BTreeSet<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
         let voters = nodes.into_iter().filter(|node| node.manager_status.is_some());
         let mut managers: Vec<NodeId> = voters.filter_map(|node| node.id).map(NodeId::new).collect();
         managers.sort_unstable();
-        Ok(managers)
+        Ok((managers, ips.into_iter().collect()))
     }
 
     /// Rotates the Swarm's join tokens for `roles`. The earlier tokens become invalid. Nodes stay in the Swarm.
@@ -247,13 +249,17 @@ mod tests {
         let certificate = |der: &str| format!("-----BEGIN CERTIFICATE-----\\n{der}\\n-----END CERTIFICATE-----\\n");
         let swarm = |id: &str, root: &str| reply(&format!(r#"{{"ID":"{id}","TLSInfo":{{"TrustRoot":"{root}"}}}}"#));
         let both = format!("{}{}", certificate("YQ=="), certificate("Yg=="));
-        let managers =
-            || reply(r#"[{"ID":"two","ManagerStatus":{}},{"ID":"joining"},{"ID":"one","ManagerStatus":{}}]"#);
+        let managers = || {
+            reply(
+                r#"[{"ID":"two","ManagerStatus":{"Addr":"10.0.0.2:2377"}},{"ID":"joining"},{"ID":"one","ManagerStatus":{}}]"#,
+            )
+        };
         let answers = [swarm("s", &both), swarm("", &both), swarm("s", ""), reply("{}")];
         let answers = answers.into_iter().flat_map(|answer| [answer, managers()]);
         let fake = FakeEngine::with_replies(answers.chain([swarm("s", &both), reply("[]")]).collect());
         let ca = vec![CaDigest::of_der(b"a"), CaDigest::of_der(b"b")];
-        let expected = SwarmPin { swarm: "s".to_owned(), ca, managers: vec!["one".into(), "two".into()] };
+        let (managers, ips) = (vec!["one".into(), "two".into()], vec![[10, 0, 0, 2].into()]);
+        let expected = SwarmPin { swarm: "s".to_owned(), ca, managers, ips };
         assert_eq!(fake.engine.swarm_pin().await.unwrap(), expected);
         for _ in 0..4 {
             fake.engine.swarm_pin().await.unwrap_err();
