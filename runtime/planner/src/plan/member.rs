@@ -659,6 +659,9 @@ pub(super) fn is_former(operation: &Operation, machine: &Machine) -> bool {
         && machine.marks.generation < operation.generation
 }
 
+/// Node label with the names of the labels that come from the file. Kit removes only those; others belong to operators.
+const OWN_LABELS: &str = "kit.labels";
+
 /// Node label of groups without services. On nodes with it, Kit controls the availability; on others, operators do.
 const NO_TASKS: &str = "kit.no-tasks";
 
@@ -675,7 +678,13 @@ fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BT
         Availability::Active | Availability::Pause => !group.tasks,
     };
     let mut labels = node.labels.clone();
+    for name in labels.remove(OWN_LABELS).iter().flat_map(|names| names.split(',')) {
+        labels.remove(name);
+    }
     labels.extend(group.labels.clone());
+    if !group.labels.is_empty() {
+        labels.insert(OWN_LABELS.to_owned(), Vec::from_iter(group.labels.keys().map(String::as_str)).join(","));
+    }
     if group.role == Role::Manager {
         labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
     }

@@ -659,6 +659,9 @@ fn change_node(node: &mut Node, word: &str) {
         "demoting" => node.role = NodeRole::Worker,
         "unrecorded" => drop(node.labels.remove(MEMBER_LABEL)),
         "drained" => node.availability = Availability::Drain,
+        "labelled" => {
+            node.labels.extend([("kit.labels".to_owned(), "disk".to_owned()), ("disk".to_owned(), "ssd".to_owned())])
+        }
         "marked" => drop(node.labels.insert("kit.no-tasks".to_owned(), "true".to_owned())),
         "busy" => node.running_tasks = 3,
         _ => {}
