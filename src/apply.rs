@@ -34,6 +34,9 @@ const HOST_EVERY: Duration = Duration::from_secs(2);
 /// Delay before the next attempt to read the cluster.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 
+/// Default of `--timeout`.
+const TIMEOUT: &str = "30min";
+
 /// Create or change a cluster and wait until it is up to date
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
@@ -89,7 +92,7 @@ pub(crate) struct Apply {
     no_follow: bool,
 
     /// Fail if the cluster is not up to date after this time
-    #[arg(long, value_name = "DURATION", default_value = "30min", value_parser = duration)]
+    #[arg(long, value_name = "DURATION", default_value = TIMEOUT, value_parser = duration)]
     timeout: Duration,
 
     /// Output format: human or json (one object per event)
@@ -109,6 +112,26 @@ pub(crate) fn duration(text: &str) -> Result<Duration, String> {
 }
 
 impl Apply {
+    /// Returns `kitc apply FILE` with the default options.
+    pub(crate) fn of_file(file: PathBuf, yes: bool) -> Self {
+        Self {
+            file: Some(file),
+            given: Given::default(),
+            place: Place::default(),
+            keep: Keep::default(),
+            yes,
+            allow_outage: false,
+            watch: false,
+            replica: None,
+            listen: Listen::default(),
+            no_follow: false,
+            timeout: duration(TIMEOUT).unwrap_or_default(),
+            format: Format::default(),
+            log: LogOptions::default(),
+            pace: None,
+        }
+    }
+
     /// Applies the file, or runs the controller of this machine if no file is given.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         self.log.start(console.color_err());
@@ -360,6 +383,7 @@ impl Apply {
                     true => self.follow_commits(&operator, &revision.spec, &shown).await,
                     false => {
                         operator.follow(&revision.spec, self.timeout, &*shown).await?;
+                        operator.prune_hosts(&revision.spec, &*shown).await?;
                         Ok(Arc::clone(&revision.spec))
                     }
                 }

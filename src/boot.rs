@@ -1,4 +1,4 @@
-//! `kitc boot`: boots a machine of a cluster, as its boot document describes.
+//! `kitc boot`: boots a machine of a cluster, as its boot document describes. `kitc host`: answers requests on a host.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -78,8 +78,7 @@ impl Boot {
     /// Boots the machine.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         self.log.start(console.color_err());
-        let engine = remote::engine_of_this_machine()?;
-        let program = std::env::current_exe().unwrap_or_else(|_| PROGRAM.into());
+        let places = places(self.document.clone())?;
         let directory = self.document.parent().unwrap_or(Path::new("."));
         let events = BootEvents { shown: apply::events(self.format), file: EventLog::in_directory(directory) };
         if let Some(engine) = self.supervise {
@@ -88,20 +87,10 @@ impl Boot {
                 Format::Human => "human",
                 Format::Json => "json",
             };
-            let (program, document) = (word(&program), word(&self.document));
+            let (program, document) = (word(&places.program), word(&self.document));
             let boot = [&program, "boot", &document, "--format", format];
             return supervise(engine, boot.map(str::to_owned).to_vec(), &self.document, events);
         }
-        let places = BootPlaces {
-            document: self.document.clone(),
-            state: ENGINE_STATE.into(),
-            engine_config: ENGINE_CONFIG.into(),
-            ssh: SSH.into(),
-            units: UNITS.into(),
-            run: RUN.into(),
-            socket: engine.socket().to_owned(),
-            program,
-        };
         if self.service {
             block_on(async { Ok(kit_runtime::run_service(&places, Arc::new(events), interrupt::received()).await?) })?;
             return Ok(Exit::Fine);
@@ -123,6 +112,33 @@ impl Boot {
             Ok(Exit::Problem)
         })
     }
+}
+
+/// Answer requests on a host; Kit runs this itself over SSH
+#[derive(Debug, Args)]
+pub(crate) struct Host {}
+
+impl Host {
+    /// Answers the requests on standard input.
+    pub(crate) fn run(self) -> Result<Exit, Failure> {
+        let places = places(BOOT_DOCUMENT.into())?;
+        block_on(async { Ok(kit_runtime::serve_host(&places, std::io::stdin().lock(), std::io::stdout()).await?) })?;
+        Ok(Exit::Fine)
+    }
+}
+
+/// Returns the paths on this machine.
+fn places(document: PathBuf) -> Result<BootPlaces, Failure> {
+    Ok(BootPlaces {
+        document,
+        state: ENGINE_STATE.into(),
+        engine_config: ENGINE_CONFIG.into(),
+        ssh: SSH.into(),
+        units: UNITS.into(),
+        run: RUN.into(),
+        socket: remote::engine_of_this_machine()?.socket().to_owned(),
+        program: std::env::current_exe().unwrap_or_else(|_| PROGRAM.into()),
+    })
 }
 
 /// Runs as the first process of a machine until it receives a signal.

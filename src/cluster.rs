@@ -73,6 +73,13 @@ pub(crate) struct AnyCluster {
     place: Place,
 }
 
+impl Default for Place {
+    fn default() -> Self {
+        let (new_key, secrets, manager) = Default::default();
+        Self { cluster: None, state_dir: kept_by_default(), new_key, secrets, via: None, manager }
+    }
+}
+
 impl Place {
     /// Returns the operator for the cluster of `graph`. Creates the cluster's state on this machine if it is missing.
     pub(crate) fn make(&self, graph: &Graph) -> Result<Operator, Failure> {
@@ -116,7 +123,7 @@ impl Place {
         }
         let kept = match self.through_manager(&graph.cluster)? {
             Some(operator) => block_on(async { Ok(operator.backend.swarm_key().await?) })?,
-            None => self.kept_key(&graph.cluster)?,
+            None => self.kept_key(&graph)?,
         };
         let key = match kept {
             Some(kept) => kept,
@@ -137,10 +144,10 @@ impl Place {
     }
 
     /// Returns the cluster key from this machine or, for a real cluster, from its Swarm.
-    fn kept_key(&self, cluster: &Cluster) -> Result<Option<ClusterKey>, Failure> {
-        match kit_runtime::key_of(&cluster.name, &self.state_dir)? {
+    fn kept_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
+        match kit_runtime::key_of(&graph.cluster.name, &self.state_dir)? {
             Some(key) => Ok(Some(key)),
-            None => match kit_runtime::site_of(cluster, &self.state_dir)? {
+            None => match kit_runtime::backend_of(graph, &self.state_dir)? {
                 Some(backend) => aside(|| block_on(async { Ok(backend.swarm_key().await?) })),
                 None => Ok(None),
             },
@@ -167,7 +174,10 @@ impl Place {
     /// Returns the operator for the cluster of `graph`. None if the cluster does not exist yet.
     pub(crate) fn of_graph(&self, graph: &Graph) -> Result<Option<Operator>, Failure> {
         self.same(&graph.cluster.name)?;
-        self.at(&graph.cluster)
+        if let Some(operator) = self.through_manager(&graph.cluster)? {
+            return Ok(Some(operator));
+        }
+        Ok(kit_runtime::backend_of(graph, &self.state_dir)?.map(Operator::new))
     }
 
     fn at(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
@@ -186,7 +196,16 @@ impl Place {
     fn of_file(&self, file: &FileCluster) -> Result<Option<Operator>, Failure> {
         let Some(name) = self.cluster.as_ref().or(file.name.as_ref()) else { return Ok(None) };
         if let Some(provider) = &file.provider {
-            return self.at(&Cluster { name: name.clone(), provider: provider.clone(), leader: None });
+            let known = self.at(&Cluster { name: name.clone(), provider: provider.clone(), leader: None })?;
+            // The hosts that were applied last come first: the file's may depend on committed parameters.
+            let exists =
+                |it: &Operator| aside(|| block_on(async { Ok(it.anchor().await?) })).is_ok_and(|it| it.is_some());
+            let is_known =
+                |graph| !kit_runtime::has_other_hosts(graph, &self.state_dir) && known.as_ref().is_some_and(exists);
+            return match &file.graph {
+                Some(graph) if graph.cluster.name == *name && !is_known(graph) => self.of_graph(graph),
+                _ => Ok(known),
+            };
         }
         Ok(self.named(Some(name))?.ok().filter(|operator| operator.backend.cluster() == name))
     }

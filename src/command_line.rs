@@ -55,7 +55,7 @@ pub(crate) enum Command {
     /// Fetch and pin the remote modules that a file uses
     Lock(Deferred<crate::lock::Lock>),
 
-    /// Convert an InfraKit document to a cluster file, or adopt existing EC2 resources
+    /// Take over a running Swarm, adopt EC2 resources, or convert an InfraKit document
     Import(Deferred<crate::import::Import>),
 
     /// Print the resource graph of a file as JSON
@@ -121,6 +121,9 @@ pub(crate) enum Command {
     /// Destroy a cluster; volumes are kept unless you list them
     Destroy(Deferred<crate::destroy::Destroy>),
 
+    /// Remove Kit from the hosts of a cluster; the Swarm keeps running
+    Release(Deferred<crate::release::Release>),
+
     /// Install this version of kitc on all managers, one at a time
     Upgrade(Deferred<crate::upgrade::Upgrade>),
 
@@ -145,6 +148,9 @@ pub(crate) enum Command {
     /// Boot a machine of a cluster; machines run this themselves
     Boot(Deferred<crate::boot::Boot>),
 
+    /// Answer requests on a host; Kit runs this itself over SSH
+    Host(Deferred<crate::boot::Host>),
+
     /// Run the language server; editors start it themselves
     Lsp(Deferred<crate::lsp::Lsp>),
 
@@ -161,11 +167,17 @@ const GROUPS: &[(&str, &[&str])] = &[
             "explain",
         ],
     ),
-    ("Clusters", &["plan", "apply", "commit", "scale", "rollback", "pause", "resume", "recover", "upgrade", "destroy"]),
+    (
+        "Clusters",
+        &[
+            "plan", "apply", "commit", "scale", "rollback", "pause", "resume", "recover", "upgrade", "destroy",
+            "release",
+        ],
+    ),
     ("Machines", &["drain", "replace", "restore", "ssh", "logs"]),
     ("Status", &["status", "history", "events", "inventory"]),
     ("Simulation", &["simulate", "sim"]),
-    ("Other", &["boot", "lsp", "completions"]),
+    ("Other", &["boot", "host", "lsp", "completions"]),
 ];
 
 const EXAMPLES: &str = "\

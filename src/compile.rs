@@ -337,7 +337,21 @@ fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, asker: &mut 
         inputs.answer(answers);
         identity = kit_compiler::identify(sources, root, &inputs);
     }
-    FileCluster { name: identity.name, provider: identity.provider }
+    let has_hosts = identity.provider.as_ref().is_some_and(|provider| kit_runtime::has_hosts(&provider.kind));
+    let graph = has_hosts.then(|| graph_in_silence(root, inputs, sources, asker)).flatten();
+    FileCluster { name: identity.name, provider: identity.provider, graph }
+}
+
+/// Compiles a file without reporting its errors.
+fn graph_in_silence(root: SourceId, mut inputs: Inputs, sources: &mut Sources, asker: &mut Asker) -> Option<Graph> {
+    for _ in 0..=MAX_LOOKUP_ROUNDS {
+        match kit_compiler::compile(sources, root, &inputs) {
+            Step::Done(compiled) => return Some(compiled.graph),
+            Step::Need(asked) => inputs.answer(asker.answer(&asked).ok()?),
+            Step::Failed(_) => break,
+        }
+    }
+    None
 }
 
 /// The cluster that a file defines.
@@ -347,6 +361,8 @@ pub(crate) struct FileCluster {
     pub(crate) name: Option<String>,
     /// Provider. None if its settings are not known.
     pub(crate) provider: Option<Instance>,
+    /// The graph with the given parameters, if the cluster can only be found through its hosts.
+    pub(crate) graph: Option<Graph>,
 }
 
 /// Declaration of a parameter or a `let`.

@@ -52,6 +52,7 @@ impl Hosts {
                     None => format!("unix://{}", engine_of_this_machine()?.socket().display()),
                 })
             }
+            Err(_) if inventory.machines.iter().any(|it| operator.backend.login(&it.marks.address).is_some()) => None,
             Err(why) if !operator.backend.sees_no_swarm() => return Err(why.clone().into()),
             _ => None,
         };
@@ -63,7 +64,12 @@ impl Hosts {
                 Some(engine) => Access::Container { id: machine.id.to_string(), engine },
                 None => {
                     let is_via = operator.backend.goes_through() == Some(&address);
-                    Access::Ssh(SshLogin::new(place.via(), is_via, ip, user)?)
+                    let hosts = spec.as_ref().ok().filter(|spec| kit_runtime::has_hosts(&spec.provider.kind));
+                    let of_revision = hosts.and_then(|spec| SshLogin::of_host(spec.members.get(&address)?));
+                    Access::Ssh(match of_revision.or_else(|| operator.backend.login(&address)) {
+                        Some(login) => SshLogin { user: user.map(str::to_owned).or(login.user), ..login },
+                        None => SshLogin::new(place.via(), is_via, ip, user)?,
+                    })
                 }
             };
             let is_leader = view.leader.as_ref() == Some(&address);

@@ -2,6 +2,7 @@
 
 mod aws;
 mod infrakit;
+mod swarm;
 
 pub(crate) use aws::adoption;
 
@@ -11,7 +12,7 @@ use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
 
-/// Convert an InfraKit document to a cluster file, or adopt existing EC2 resources
+/// Take over a running Swarm, adopt EC2 resources, or convert an InfraKit document
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     #[command(subcommand)]
@@ -21,6 +22,8 @@ pub(crate) struct Import {
 /// Source of the import.
 #[derive(Debug, Subcommand)]
 enum From {
+    /// Take over a running Swarm without downtime
+    Swarm(swarm::Swarm),
     /// Convert a rendered groups document (JSON) of InfraKit to a cluster file
     Infrakit(infrakit::Infrakit),
     /// Adopt existing EC2 resources into a cluster
@@ -32,6 +35,7 @@ impl Import {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         match self.from {
             From::Infrakit(command) => command.run(console),
+            From::Swarm(command) => command.run(console),
             From::Aws(command) => command.run(console),
         }
     }

@@ -23,13 +23,14 @@ use crate::{codes, files, formats};
   kitc init shop.kit --template aws --name shop
 
 Templates: one-node (one machine for development), sim, docker and aws (three managers and
-workers), zones (workers in several zones), zookeeper, etcd. Existing files are not overwritten.")]
+workers), ssh (three hosts that you have), zones (workers in several zones), zookeeper, etcd.
+Existing files are not overwritten.")]
 pub(crate) struct Init {
     /// File to create; - writes to standard output
     #[arg(value_name = "FILE", default_value = "cluster.kit")]
     file: PathBuf,
 
-    /// Template: one-node, sim, docker, aws, zones, zookeeper or etcd
+    /// Template: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd
     #[arg(long, value_name = "TEMPLATE", value_enum, hide_possible_values = true)]
     template: Option<Template>,
 
@@ -49,6 +50,8 @@ enum Template {
     Docker,
     /// Three managers and a worker on Amazon EC2
     Aws,
+    /// Three managers on hosts that you reach over SSH
+    Ssh,
     /// Workers in several zones
     Zones,
     /// A ZooKeeper ensemble
@@ -65,6 +68,7 @@ impl Template {
             Template::Sim => include_str!("../examples/swarm-sim.kit"),
             Template::Docker => include_str!("../examples/swarm-docker.kit"),
             Template::Aws => include_str!("../examples/swarm-aws.kit"),
+            Template::Ssh => include_str!("../examples/swarm-ssh.kit"),
             Template::Zones => include_str!("../examples/swarm-zones.kit"),
             Template::Zookeeper => include_str!("../examples/zookeeper.kit"),
             Template::Etcd => include_str!("../examples/etcd.kit"),
@@ -155,7 +159,7 @@ struct Begun {
 }
 
 /// Suggested fix for a missing template.
-const SAY_IT: &str = "add --template NAME: one-node, sim, docker, aws, zones, zookeeper or etcd";
+const SAY_IT: &str = "add --template NAME: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd";
 
 /// Maximum number of attempts to answer a prompt.
 const MAX_ASKED: u32 = 3;

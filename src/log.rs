@@ -23,7 +23,7 @@ use crate::progress;
 use crate::timestamp::now_ms;
 
 /// Options of the log.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct LogOptions {
     /// Format of the log on standard error: text or json. KIT_LOG=debug adds all requests
     #[arg(

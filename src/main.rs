@@ -53,6 +53,7 @@ mod plan;
 mod printable;
 mod progress;
 mod recover;
+mod release;
 mod remote;
 mod render;
 mod replace;
@@ -128,6 +129,7 @@ fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit, Failure> {
         Command::Recover(verb) => verb.0.run(console),
         Command::Upgrade(verb) => verb.0.run(console),
         Command::Destroy(verb) => verb.0.run(console),
+        Command::Release(verb) => verb.0.run(console),
         Command::Status(verb) => verb.0.run(console),
         Command::History(verb) => verb.0.run(console),
         Command::Events(verb) => verb.0.run(console),
@@ -136,6 +138,7 @@ fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit, Failure> {
         Command::Test(verb) => verb.0.run(console),
         Command::Explain(verb) => verb.0.run(console),
         Command::Boot(verb) => verb.0.run(console),
+        Command::Host(verb) => verb.0.run(),
         Command::Lsp(verb) => verb.0.run(console),
         Command::Completions(verb) => verb.0.run(console),
     }

@@ -180,6 +180,7 @@ pub(crate) fn write(plan: &DryRun, parameters: &[ParameterSource], console: &mut
 const fn sign_of(change: ChangeKind) -> (&'static str, &'static str, &'static str) {
     match change {
         ChangeKind::Create => ("+", "create", "\x1b[32m"),
+        ChangeKind::Adopt => ("=", "adopt", "\x1b[32m"),
         ChangeKind::Update => ("~", "update in place", "\x1b[33m"),
         ChangeKind::Replace => ("-/+", "replace", "\x1b[33m"),
         ChangeKind::Delete => ("-", "delete", "\x1b[31m"),
@@ -188,7 +189,7 @@ const fn sign_of(change: ChangeKind) -> (&'static str, &'static str, &'static st
 
 /// `1 to create, 9 to replace`.
 fn counts(changes: &[PlannedChange]) -> String {
-    let kinds = [ChangeKind::Create, ChangeKind::Update, ChangeKind::Replace, ChangeKind::Delete];
+    let kinds = [ChangeKind::Create, ChangeKind::Adopt, ChangeKind::Update, ChangeKind::Replace, ChangeKind::Delete];
     let counted = kinds.map(|kind| (kind, changes.iter().filter(|change| change.change == kind).count()));
     let texts = counted.iter().filter(|(_, count)| *count > 0);
     let texts: Vec<String> = texts.map(|(kind, count)| format!("{count} to {}", sign_of(*kind).1)).collect();

@@ -22,7 +22,7 @@ pub(crate) struct Recover {
     #[command(flatten)]
     cluster: AnyCluster,
 
-    /// If the managers' certificates have expired: restart the Swarm from the state of this manager, which must be the newest
+    /// If the managers' certificates have expired, or most of their hosts are lost: restart the Swarm from the state of this manager, which must be the newest
     #[arg(long, value_name = "MEMBER")]
     force_new_cluster: Option<String>,
 
@@ -81,10 +81,11 @@ impl Recover {
                 return Ok(Exit::Fine);
             }
             for member in lost {
-                writeln!(
-                    console.out(),
-                    "{member} joins as a new node on its volume, because its certificate has expired"
-                )?;
+                let when = match kit_runtime::has_hosts(&spec.provider.kind) {
+                    true => "when its host answers; if the host is lost, replace it in the file",
+                    false => "on its volume, because its certificate has expired",
+                };
+                writeln!(console.out(), "{member} joins as a new node {when}")?;
             }
         }
         commit::warn_if_on_hold(&operator, None, self.cluster.place(), console)?;

@@ -28,7 +28,7 @@ pub(crate) use listener::Listener;
 use server::Server;
 
 /// Options of the HTTP server.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Listen {
     /// Serve a read-only status page, /metrics and /healthz at this address
     #[arg(long, value_name = "IP:PORT", requires = "watch", value_parser = address)]

@@ -21,7 +21,8 @@ use crate::{confirm, interrupt};
   kitc upgrade shop.kit --yes                      a cluster on Docker
 
 The Swarm, its services and the machines keep running. Only the controllers restart, the one on the Swarm leader last. Run the command
-again after an error: managers with this version are skipped. New machines get kitc from the managers.")]
+again after an error: managers with this version are skipped. New machines get kitc from the managers. Workers on hosts of
+std/ssh are upgraded too, except with --via.")]
 pub(crate) struct Upgrade {
     #[command(flatten)]
     cluster: AnyCluster,
@@ -36,7 +37,10 @@ impl Upgrade {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console)?;
         let report = block_on(async { Ok(operator.report(None).await?) })?;
-        let managers = managers(&report);
+        // Kit never replaces a host, so workers on hosts would keep their version.
+        let has_hosts = block_on(async { Ok(operator.last_known_graph().await) })?
+            .is_some_and(|(_, graph)| kit_runtime::has_hosts(&graph.cluster.provider.kind));
+        let managers = members(&report, has_hosts && operator.backend.goes_through().is_none());
         if managers.is_empty() {
             let why = format!("no manager of {} has a machine", report.cluster);
             return Err(
@@ -64,9 +68,9 @@ impl Upgrade {
     }
 }
 
-/// Returns the managers that have a machine, the Swarm leader last.
-fn managers(report: &Report) -> Vec<&Address> {
-    let managers = report.members.iter().filter(|member| member.role == Role::Manager && !member.machines.is_empty());
+/// Returns the managers that have a machine, or `all` such members. The Swarm leader is last.
+fn members(report: &Report, all: bool) -> Vec<&Address> {
+    let managers = report.members.iter().filter(|it| (all || it.role == Role::Manager) && !it.machines.is_empty());
     let mut managers: Vec<&Address> = managers.map(|member| &member.address).collect();
     managers.sort_by_key(|member| report.leader.as_ref() == Some(*member));
     managers

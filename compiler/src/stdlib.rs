@@ -37,6 +37,7 @@ modules! {
     "etcd",
     "plain",
     "sim",
+    "ssh",
     "stateful",
     "swarm",
     "zookeeper",

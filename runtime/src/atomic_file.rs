@@ -62,6 +62,17 @@ pub(crate) fn create_private(path: &Path, bytes: &[u8]) -> io::Result<bool> {
     }
 }
 
+/// Removes a file, or a directory with its content. No error if it does not exist.
+///
+/// # Errors
+/// The path with the reason.
+pub(crate) fn remove(path: &Path) -> Result<(), String> {
+    match if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) } {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(format!("{}: {error}", path.display())),
+        _ => Ok(()),
+    }
+}
+
 /// Writes a temporary file in the directory of `path`. The umask restricts its mode.
 fn temporary(path: &Path, bytes: &[u8], mode: u32) -> io::Result<NamedTempFile> {
     let permissions = Permissions::from_mode(mode);

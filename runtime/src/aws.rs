@@ -7,11 +7,8 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_aws::{AwsProvider, Program};
 use kit_graph::{Cluster, Instance, Secrets};
-use kit_model::{
-    Address, Admission, BootDocument, BootFinding, Call, ClusterState, ClusterUid, CommitResult, Generation,
-    LeaderDetector, Leadership, Now, Outcome, Policy, Provider, RevisionId, SpecStore, StateVersion, StoreError,
-    SwarmControl, SwarmView, Token, Versioned,
-};
+use kit_model::{Address, BootDocument, BootFinding, ClusterUid, Generation, Now, Policy, Provider, Token};
+use kit_swarm::ManagerEngine;
 
 use crate::backend::ClusterBackend;
 use crate::clock::{Clock as _, SystemClock};
@@ -19,6 +16,7 @@ use crate::context::{Context, Host, HostState};
 use crate::error::OperatorError;
 use crate::operator::Revision;
 use crate::own_program::own_sha256;
+use crate::remote_manager::{self, RemoteManager};
 use crate::{atomic_file, codes, file_name, private_directory};
 
 /// The provider type of this backend.
@@ -93,15 +91,7 @@ impl ClusterBackend for AwsBackend {
     }
 
     fn context_of(&self, _member: &Address) -> Context {
-        Context {
-            cluster: self.cluster.clone(),
-            provider: self.provider(),
-            detector: Arc::new(NoWay),
-            swarm: Arc::new(NoWay),
-            store: Arc::new(NoWay),
-            host: Arc::new(NoWay),
-            clock: Arc::new(SystemClock),
-        }
+        remote_manager::context(&self.cluster, self.provider(), NoWay)
     }
 
     fn policy(&self) -> Policy {
@@ -177,6 +167,7 @@ impl AwsBackend {
 }
 
 /// A machine that is only visible through the AWS API.
+#[derive(Clone)]
 struct NoWay;
 
 #[async_trait]
@@ -195,54 +186,8 @@ impl Host for NoWay {
 }
 
 #[async_trait]
-impl LeaderDetector for NoWay {
-    async fn look(&self) -> Leadership {
-        Leadership::Unknown(NO_WAY.to_owned())
-    }
-}
-
-#[async_trait]
-impl SwarmControl for NoWay {
-    async fn nodes(&self) -> Result<SwarmView, String> {
+impl RemoteManager for NoWay {
+    async fn manager(&self) -> Result<ManagerEngine, String> {
         Err(NO_WAY.to_owned())
-    }
-
-    async fn send(&self, _call: &Call, _admission: Admission<'_>) -> Outcome {
-        Outcome::NotSent(NO_WAY.to_owned())
-    }
-
-    async fn stop_local_engine(&self) -> Result<(), String> {
-        Err(NO_WAY.to_owned())
-    }
-
-    async fn start_local_engine(&self) -> Result<(), String> {
-        Err(NO_WAY.to_owned())
-    }
-}
-
-#[async_trait]
-impl SpecStore for NoWay {
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        Err(StoreError::Unavailable(NO_WAY.to_owned()))
-    }
-
-    async fn create_head(&self, _head: &ClusterState) -> CommitResult {
-        CommitResult::Unknown(NO_WAY.to_owned())
-    }
-
-    async fn update_head(&self, _base: StateVersion, _head: &ClusterState) -> CommitResult {
-        CommitResult::Unknown(NO_WAY.to_owned())
-    }
-
-    async fn revision(&self, _revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
-        Err(StoreError::Unavailable(NO_WAY.to_owned()))
-    }
-
-    async fn put_revision(&self, _revision: &RevisionId, _bytes: &[u8]) -> Result<(), StoreError> {
-        Err(StoreError::Unavailable(NO_WAY.to_owned()))
-    }
-
-    async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
-        Err(StoreError::Unavailable(NO_WAY.to_owned()))
     }
 }

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_graph::{ClusterKey, Secrets};
-use kit_model::{Address, Now, Policy, Provider, Spec};
+use kit_model::{Address, Now, Policy, Provider};
 
 use crate::context::Context;
 use crate::error::OperatorError;
 use crate::operator::{Progress, Revision};
+use crate::ssh_tunnel::SshLogin;
 
 /// Access to one cluster.
 #[async_trait]
@@ -44,11 +45,11 @@ pub trait ClusterBackend: Send + Sync {
         Ok(revision.clone())
     }
 
-    /// Downloads missing images, before any machine is created.
+    /// Prepares the first requests of `kitc apply`, such as by downloading missing images.
     ///
     /// # Errors
     /// When an image cannot be downloaded.
-    async fn fetch_images(&self, _spec: &Spec, _progress: &dyn Progress) -> Result<(), OperatorError> {
+    async fn prepare(&self, _revision: &Revision, _progress: &dyn Progress) -> Result<(), OperatorError> {
         Ok(())
     }
 
@@ -103,6 +104,27 @@ pub trait ClusterBackend: Send + Sync {
     async fn install_kitc(&self, _member: &Address, _program: &Path, _sha256: &str) -> Result<(), String> {
         Err("the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
             .to_owned())
+    }
+
+    /// Returns the login to the host of a member. None for machines that Kit created.
+    fn login(&self, _member: &Address) -> Option<SshLogin> {
+        None
+    }
+
+    /// Checks that the managers that do not answer are lost for the other managers too.
+    ///
+    /// # Errors
+    /// If only this process cannot reach one, with the reason.
+    async fn check_lost_managers(&self) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Stops these managers, now or as soon as they answer again, before the Swarm starts again without them.
+    ///
+    /// # Errors
+    /// If that is not possible, with the reason.
+    async fn fence(&self, _managers: &[Address]) -> Result<(), String> {
+        Err("only hosts of std/ssh can be left out of a recovery".to_owned())
     }
 
     /// Returns true if controllers run on other machines and their files can be read.

@@ -12,12 +12,14 @@ use crate::backend::ClusterBackend;
 use crate::docker::DockerBackend;
 use crate::error::OperatorError;
 use crate::simulated::SimulatedBackend;
-use crate::{codes, docker, file_name, simulated};
+use crate::ssh::SshBackend;
+use crate::{codes, docker, file_name, simulated, ssh};
 
 /// Supported providers.
 const SERVED: &[&str] = &[
     simulated::PROVIDER,
     docker::PROVIDER,
+    ssh::PROVIDER,
     #[cfg(feature = "aws")]
     aws::PROVIDER,
 ];
@@ -56,7 +58,31 @@ pub fn is_simulated(provider: &str) -> bool {
     provider == simulated::PROVIDER
 }
 
-/// Returns the backend of `cluster`, as [`make_site`] does, but creates nothing. None for a simulated cluster that does not exist.
+/// True if the machines of this provider are hosts that Kit did not create.
+#[must_use]
+pub fn has_hosts(provider: &str) -> bool {
+    provider == ssh::PROVIDER
+}
+
+/// Returns the backend of the cluster of `graph`, as [`make_site`] does, but creates nothing. None for a simulated cluster that does not exist.
+///
+/// # Errors
+/// As [`make_site`].
+pub fn backend_of(graph: &Graph, clusters: &Path) -> Result<Option<Arc<dyn ClusterBackend>>, OperatorError> {
+    match graph.cluster.provider.kind.as_str() {
+        ssh::PROVIDER => Ok(Some(Arc::new(SshBackend::of(graph, clusters)?))),
+        _ => site_of(&graph.cluster, clusters),
+    }
+}
+
+/// True if this machine has applied a cluster with the name of `graph`, but on other hosts.
+#[must_use]
+pub fn has_other_hosts(graph: &Graph, clusters: &Path) -> bool {
+    let both = || Some((SshBackend::of(graph, clusters).ok()?, SshBackend::kept(&graph.cluster.name, clusters).ok()?));
+    has_hosts(&graph.cluster.provider.kind) && both().is_some_and(|(of_file, kept)| !of_file.shares_a_host(&kept))
+}
+
+/// Like [`backend_of`], without the graph. None also for hosts, unless this machine has applied their cluster.
 ///
 /// # Errors
 /// As [`make_site`].
@@ -69,7 +95,10 @@ pub fn site_of(cluster: &Cluster, clusters: &Path) -> Result<Option<Arc<dyn Clus
         simulated::PROVIDER if kind_of(&cluster.name, clusters).is_some_and(Kind::is_simulated) => {
             Ok(Some(Arc::new(simulated::kept(&cluster.name, clusters)?)))
         }
-        simulated::PROVIDER => Ok(None),
+        ssh::PROVIDER if kind_of(&cluster.name, clusters) == Some(Kind::Ssh) => {
+            Ok(Some(Arc::new(SshBackend::kept(&cluster.name, clusters)?)))
+        }
+        simulated::PROVIDER | ssh::PROVIDER => Ok(None),
         other => Err(not_served(other)),
     }
 }
@@ -84,6 +113,11 @@ pub fn make_site(graph: &Graph, clusters: &Path) -> Result<Arc<dyn ClusterBacken
     if provider.kind == docker::PROVIDER {
         let backend = DockerBackend::of(&graph.cluster, clusters)?;
         backend.keep(provider)?;
+        return Ok(Arc::new(backend));
+    }
+    if provider.kind == ssh::PROVIDER {
+        let backend = SshBackend::of(graph, clusters)?;
+        backend.keep()?;
         return Ok(Arc::new(backend));
     }
     #[cfg(feature = "aws")]
@@ -103,6 +137,7 @@ pub fn find_site(cluster: Option<&str>, clusters: &Path) -> Result<Arc<dyn Clust
     let (name, kind) = named(cluster, clusters, kept_in(clusters)?)?;
     Ok(match kind {
         Kind::Simulated => Arc::new(simulated::kept(&name, clusters)?),
+        Kind::Ssh => Arc::new(SshBackend::kept(&name, clusters)?),
         Kind::Docker => Arc::new(DockerBackend::kept(&name, clusters)?),
         #[cfg(feature = "aws")]
         Kind::Aws => Arc::new(AwsBackend::kept(&name, clusters)?),
@@ -123,6 +158,7 @@ pub fn find_simulated(cluster: Option<&str>, clusters: &Path) -> Result<Simulate
 enum Kind {
     Simulated,
     Docker,
+    Ssh,
     #[cfg(feature = "aws")]
     Aws,
 }
@@ -141,6 +177,7 @@ fn kind_in(directory: &Path) -> Option<Kind> {
     match () {
         () if directory.join(simulated::KEPT).is_file() => Some(Kind::Simulated),
         () if directory.join(docker::KEPT).is_file() => Some(Kind::Docker),
+        () if directory.join(ssh::KEPT).is_file() => Some(Kind::Ssh),
         #[cfg(feature = "aws")]
         () if directory.join(aws::KEPT).is_file() => Some(Kind::Aws),
         () => None,
@@ -190,8 +227,9 @@ fn named(
     }
     match kept.as_slice() {
         [_] => Ok(kept.swap_remove(0)),
-        [] => Err(no_cluster(format!("no cluster in {}", clusters.display()))
-            .with_help("add the cluster's file to the command, or set another directory with `--state-dir DIR`")),
+        [] => Err(no_cluster(format!("no cluster in {}", clusters.display())).with_help(
+            "add the cluster's file, `--via ssh://USER@MANAGER`, or another directory with `--state-dir DIR`",
+        )),
         several => Err(OperatorError::new(
             codes::MANY_CLUSTERS,
             format!("{} has several clusters: {}", clusters.display(), names(several)),

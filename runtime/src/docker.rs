@@ -7,12 +7,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 use async_trait::async_trait;
 use kit_docker::{DockerProvider, EngineProxy, Standing};
 use kit_graph::{Cluster, ClusterKey, Instance, Secrets, Value};
-use kit_model::{
-    Address, Admission, BootDocument, BootFinding, BootId, Call, ClusterState, CommitResult, LeaderDetector,
-    Leadership, MachineState, Now, Outcome, Policy, Provider, ProviderError, RevisionId, Spec, SpecStore, StateVersion,
-    StoreError, SwarmControl, SwarmView, Versioned,
-};
-use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
+use kit_model::{Address, BootDocument, BootFinding, BootId, Now, Policy, Provider, StoreError};
+use kit_swarm::{Engine, ManagerEngine};
 use tempfile::TempDir;
 
 use crate::backend::ClusterBackend;
@@ -23,6 +19,7 @@ use crate::machine::kept_at;
 use crate::operator::{Progress, Revision};
 use crate::own_program::{INSTALL, KITC, OWN_PROGRAM};
 use crate::providers::default_socket;
+use crate::remote_manager::{self, RemoteManager};
 use crate::{atomic_file, codes, file_name, private_directory};
 
 /// The provider type of this backend.
@@ -105,27 +102,7 @@ impl DockerBackend {
     where
         Answer: Future<Output = Result<T, StoreError>>,
     {
-        let silent = |error: ProviderError| OperatorError::new(codes::PROVIDER_SILENT, error.to_string());
-        let Some(anchor) = self.provider.anchor(&self.cluster).await.map_err(silent)? else { return Ok(None) };
-        let inventory = self.provider.list(&anchor.uid, &[]).await.map_err(silent)?;
-        if !kit_planner::is_formed(&inventory) {
-            return Ok(None);
-        }
-        let mut said = Vec::new();
-        // Slots are workers, which do not have the cluster state.
-        let running = inventory.machines.iter().filter(|machine| machine.state == MachineState::Running);
-        for member in running.map(|machine| &machine.marks.address).filter(|address| address.slot().is_none()) {
-            let asked = match self.machine_of(member).manager().await {
-                Ok(manager) => ask(manager).await.map_err(|error| error.to_string()),
-                Err(why) => Err(why),
-            };
-            match asked {
-                Ok(answer) => return Ok(Some(answer)),
-                Err(why) => said.push(format!("{member}: {why}")),
-            }
-        }
-        let message = format!("no manager of {} answers", self.cluster);
-        Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(said))
+        remote_manager::ask_any(&*self.provider, &self.cluster, |member| self.machine_of(member), ask).await
     }
 
     /// Returns the socket of the proxy to the Docker Engine of `member`.
@@ -157,16 +134,7 @@ impl ClusterBackend for DockerBackend {
     }
 
     fn context_of(&self, member: &Address) -> Context {
-        let machine = Arc::new(self.machine_of(member));
-        Context {
-            cluster: self.cluster.clone(),
-            provider: self.provider(),
-            detector: Arc::clone(&machine) as _,
-            swarm: Arc::clone(&machine) as _,
-            store: Arc::clone(&machine) as _,
-            host: machine,
-            clock: Arc::new(SystemClock),
-        }
+        remote_manager::context(&self.cluster, self.provider(), self.machine_of(member))
     }
 
     fn policy(&self) -> Policy {
@@ -182,7 +150,8 @@ impl ClusterBackend for DockerBackend {
         Ok(())
     }
 
-    async fn fetch_images(&self, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
+    async fn prepare(&self, revision: &Revision, progress: &dyn Progress) -> Result<(), OperatorError> {
+        let spec = &revision.spec;
         let machines = spec.groups.values().map(|group| &group.machine);
         let machines = machines.chain(spec.members.values().map(|member| &member.machine));
         let images: BTreeSet<&str> =
@@ -213,15 +182,8 @@ impl ClusterBackend for DockerBackend {
     }
 
     async fn keep_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
-        match self.of_a_manager(|manager| async move { manager.keep_key(key).await }).await? {
-            Some(false) => {
-                let why = format!("the Swarm of {} already has another key for its secrets", self.cluster);
-                Err(OperatorError::new(codes::CHANGE_REFUSED, why)
-                    .with_help("run the command again; it then uses the key of the Swarm"))
-            }
-            // Before the Swarm is initialized, it cannot store a key.
-            Some(true) | None => Ok(()),
-        }
+        let is_kept = self.of_a_manager(|manager| async move { manager.keep_key(key).await }).await?;
+        remote_manager::check_key(&self.cluster, is_kept)
     }
 
     fn give_secrets(&self, secrets: Secrets) {
@@ -262,6 +224,7 @@ impl ClusterBackend for DockerBackend {
 }
 
 /// A member's machine and its Docker Engine.
+#[derive(Clone)]
 struct MachineOfMember {
     cluster: String,
     member: Address,
@@ -269,15 +232,14 @@ struct MachineOfMember {
     socket: Result<PathBuf, String>,
 }
 
-impl MachineOfMember {
-    /// Returns its Docker Engine as that of a manager. Reads the cluster's ID each time, because the name may belong to a new cluster.
+#[async_trait]
+impl RemoteManager for MachineOfMember {
+    /// Reads the cluster's ID each time, because the name may belong to a new cluster.
     async fn manager(&self) -> Result<ManagerEngine, String> {
         let socket = self.socket.clone()?;
         let anchor = self.provider.anchor(&self.cluster).await.map_err(|error| error.to_string())?;
         let anchor = anchor.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
-        // An operator reads and commits. Only the machine itself stops and starts its Docker Engine.
-        let service = Arc::new(ServiceCommands::of_commands(Vec::new(), Vec::new()));
-        ManagerEngine::new(Engine::at(socket), anchor.uid, service).map_err(|unfit| unfit.to_string())
+        remote_manager::engine(Engine::at(socket), anchor.uid)
     }
 }
 
@@ -303,84 +265,6 @@ impl Host for MachineOfMember {
     async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
         // Machines report them to the controllers.
         Vec::new()
-    }
-}
-
-#[async_trait]
-impl LeaderDetector for MachineOfMember {
-    async fn look(&self) -> Leadership {
-        match self.manager().await {
-            Ok(manager) => manager.look().await,
-            Err(why) => Leadership::Unknown(why),
-        }
-    }
-}
-
-#[async_trait]
-impl SwarmControl for MachineOfMember {
-    async fn nodes(&self) -> Result<SwarmView, String> {
-        self.manager().await?.nodes().await
-    }
-
-    async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
-        match self.manager().await {
-            Ok(manager) => SwarmControl::send(&manager, call, admission).await,
-            Err(why) => Outcome::NotSent(why),
-        }
-    }
-
-    async fn stop_local_engine(&self) -> Result<(), String> {
-        self.manager().await?.stop_local_engine().await
-    }
-
-    async fn start_local_engine(&self) -> Result<(), String> {
-        self.manager().await?.start_local_engine().await
-    }
-}
-
-#[async_trait]
-impl SpecStore for MachineOfMember {
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.head().await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
-    }
-
-    async fn create_head(&self, head: &ClusterState) -> CommitResult {
-        match self.manager().await {
-            Ok(manager) => manager.create_head(head).await,
-            // Nothing was sent. The caller may try again.
-            Err(why) => CommitResult::Unknown(why),
-        }
-    }
-
-    async fn update_head(&self, base: StateVersion, head: &ClusterState) -> CommitResult {
-        match self.manager().await {
-            Ok(manager) => manager.update_head(base, head).await,
-            Err(why) => CommitResult::Unknown(why),
-        }
-    }
-
-    async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.revision(revision).await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
-    }
-
-    async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.put_revision(revision, bytes).await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
-    }
-
-    async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
-        match self.manager().await {
-            Ok(manager) => manager.revisions().await,
-            Err(why) => Err(StoreError::Unavailable(why)),
-        }
     }
 }
 

@@ -29,9 +29,11 @@ mod operator;
 mod own_program;
 mod private_directory;
 mod providers;
+mod remote_manager;
 mod request_log;
 mod services;
 mod simulated;
+mod ssh;
 mod ssh_tunnel;
 mod state_directory;
 mod status_file;
@@ -42,7 +44,10 @@ pub use aws::release;
 pub use backend::ClusterBackend;
 #[cfg(not(feature = "aws"))]
 pub use backends::BUILT_WITHOUT_EC2;
-pub use backends::{directory_of, find_simulated, find_site, is_simulated, make_site, serve, site_of};
+pub use backends::{
+    backend_of, directory_of, find_simulated, find_site, has_hosts, has_other_hosts, is_simulated, make_site, serve,
+    site_of,
+};
 pub use boot::{BootPlaces, Booted, REPLICA_LISTENS, boot_machine, manager_state, report_rebalance, run_service};
 pub use clock::{Clock, SystemClock, boot_id};
 pub use cluster_key::{keep_key, key_of, new_key};
@@ -70,6 +75,7 @@ pub use own_program::{OWN_PROGRAM, is_replaced, own_sha256};
 pub use providers::{ReachedFrom, provider_of};
 pub use services::{SERVICES_SOCKET, Supervision, supervise};
 pub use simulated::{MAX_PACE, SimulatedBackend, check_pace, set_pace};
+pub use ssh::{FoundNode, FoundSwarm, inspect_swarm, release_hosts, serve_host};
 pub use ssh_tunnel::{SshLogin, SshTunnel};
 pub use state_directory::StateDirectory;
 pub use status_file::{PublishedState, PublishedStatus, memory_in, status_in};

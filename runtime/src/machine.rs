@@ -33,7 +33,7 @@ pub(crate) fn kept_at(member: &Address, name: &str) -> String {
 const MAX_DOCUMENT_BYTES: usize = 64 << 10;
 
 /// File with the first revision, in the directory of the boot document. Only the first manager has it.
-const REVISION: &str = "revision.json";
+pub(crate) const REVISION: &str = "revision.json";
 
 /// File with the parameters of a CloudFormation stack, in the same directory. [`Graph::with_values`] reads it.
 const PARAMETERS: &str = "parameters";

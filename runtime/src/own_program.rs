@@ -13,8 +13,8 @@ pub const OWN_PROGRAM: &str = "/proc/self/exe";
 pub(crate) const KITC: &str = kit_docker::KITC;
 
 /// Shell script that replaces the `kitc` at `$1` by the file on standard input, if that has the SHA-256 `$2` and runs. The controller ends
-/// when its program was replaced ([`is_replaced`]), the machine's service manager starts it again, and the script waits for that. Without
-/// single quotes, because a login shell gets it between them.
+/// when its program was replaced ([`is_replaced`]), the machine's service manager starts it again, and the script waits for that unless
+/// `$3` is `no-controller`. Without single quotes, because a login shell gets it between them.
 pub(crate) const INSTALL: &str = r#"
 new=$1.new
 runs() {
@@ -29,11 +29,12 @@ if [ "$(sha256sum <"$1" | cut -c1-64)" = "$2" ]; then
   cat >/dev/null
 else
   trap "rm -f $new" EXIT
-  cat >"$new" && chmod 755 "$new" || exit
+  mkdir -p "${1%/*}" && cat >"$new" && chmod 755 "$new" || exit
   [ "$(sha256sum <"$new" | cut -c1-64)" = "$2" ] || { echo "the file was damaged on the way" >&2; exit 1; }
   "$new" --version >/dev/null || exit
   mkdir -p /var/lib/kit && echo "$2" >/var/lib/kit/kitc.sha256 && sync && mv "$new" "$1" || exit
 fi
+[ "$3" != no-controller ] || exit 0
 for second in $(seq 60); do
   runs "$1" && exit
   sleep 1

@@ -1,6 +1,6 @@
 //! Creates the provider of a graph.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kit_docker::{DockerProvider, PROVIDER};
@@ -11,7 +11,10 @@ use crate::codes;
 use crate::error::OperatorError;
 #[cfg(feature = "aws")]
 use crate::join_protocol;
+use crate::machine::BOOT_DOCUMENT;
+use crate::operator::Revision;
 use crate::own_program::OWN_PROGRAM;
+use crate::ssh::{self, SshProvider};
 
 /// Machine from which a provider is accessed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,6 +45,13 @@ pub fn provider_of(graph: &Graph, from: ReachedFrom) -> Result<Arc<dyn Provider>
                 made.with_kitc(join_protocol::PORT, format!("{}{sha256}", join_protocol::PROGRAM_PATH))
             }
             _ => made,
+        }));
+    }
+    if provider.kind == ssh::PROVIDER {
+        let unreadable = |why| OperatorError::new(codes::STATE_UNREADABLE, why);
+        return Ok(Arc::new(match from {
+            ReachedFrom::Manager => SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?,
+            ReachedFrom::Operator => SshProvider::of(&Revision::of(graph)?.spec),
         }));
     }
     if provider.kind != PROVIDER {

@@ -3,14 +3,16 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
 use std::{io, thread};
 
+use kit_model::MemberSpec;
 use kit_swarm::{DEFAULT_SOCKET, Engine};
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::clock::{Clock as _, SystemClock};
@@ -34,14 +36,14 @@ const CONNECT_S: u32 = 10;
 const OPEN: &str = "kit: open";
 
 /// Maximum size of ssh's error output that is read, in bytes.
-const MAX_COMPLAINT_BYTES: u64 = 4096;
+pub(crate) const MAX_COMPLAINT_BYTES: u64 = 4096;
 
 /// Maximum size of a file that is read, in bytes. The status of 10,000 members has about 10 MB.
-const MAX_FILE_BYTES: u64 = 64 << 20;
+pub(crate) const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// Runs the rest of the command as root, which alone may read a controller's files. Never asks for a password. Works in every login
 /// shell.
-const AS_ROOT: &str = "sh -c 'test \"$(id -u)\" = 0 || exec sudo -n \"$@\"; exec \"$@\"' sh";
+pub(crate) const AS_ROOT: &str = "sh -c 'test \"$(id -u)\" = 0 || exec sudo -n \"$@\"; exec \"$@\"' sh";
 
 /// Environment variable with a program to use instead of `ssh`.
 const SSH_VARIABLE: &str = "KIT_SSH";
@@ -68,7 +70,7 @@ fn ssh_program() -> OsString {
 }
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
-#[derive(Debug)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SshLogin {
     /// Name or IP address.
     pub host: String,
@@ -99,10 +101,50 @@ impl SshLogin {
         Ok(login)
     }
 
+    /// Returns the login to the host of a member, from its fields in `std/ssh`. None without an IP address.
+    #[must_use]
+    pub fn of_host(member: &MemberSpec) -> Option<Self> {
+        let field = |name: &str| member.machine.properties.get(name);
+        let text = |name: &str| field(name)?.as_str().map(str::to_owned);
+        Some(Self {
+            host: text("host").or(member.ip.map(|ip| ip.to_string()))?,
+            user: text("user"),
+            port: field("port").and_then(|port| u16::try_from(port.as_int()?).ok()),
+            jump: None,
+        })
+    }
+
+    /// Parses `ssh://USER@HOST:PORT`.
+    ///
+    /// # Errors
+    /// If it is not such an address.
+    pub fn parse(url: &str) -> Result<Self, OperatorError> {
+        Self::new(Some(url), true, Ipv4Addr::UNSPECIFIED.into(), None)
+    }
+
+    /// Returns it as `ssh://USER@HOST:PORT`.
+    pub(crate) fn url(&self) -> String {
+        let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
+        let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
+        let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
+        format!("ssh://{user}{host}{port}")
+    }
+
     /// Returns the ssh command. An additional argument is a command line for the machine.
     #[must_use]
     pub fn command(&self) -> Command {
+        self.with(Command::new(ssh_program()))
+    }
+
+    /// Returns the ssh command that never asks a question, with these `options` of `-o`. The first value of an option counts.
+    pub(crate) fn batch_command(&self, options: &[String]) -> Command {
         let mut ssh = Command::new(ssh_program());
+        ssh.args(options.iter().flat_map(|option| ["-o", option]));
+        batch_mode(&mut ssh);
+        self.with(ssh)
+    }
+
+    fn with(&self, mut ssh: Command) -> Command {
         for (option, value) in [("-l", &self.user), ("-p", &self.port.map(|it| it.to_string())), ("-J", &self.jump)] {
             ssh.args(value.iter().flat_map(|value| [option, value]));
         }
@@ -304,9 +346,15 @@ impl SshTunnel {
 }
 
 /// Runs a program at `host` with `ssh` and returns its output, or the reason of its failure.
-async fn said(ssh: Command, host: &str, program: &str, input: Stdio) -> Result<Vec<u8>, String> {
-    let mut command = tokio::process::Command::from(ssh);
-    command.args(["--", host, program]).kill_on_drop(true);
+async fn said(mut ssh: Command, host: &str, program: &str, input: Stdio) -> Result<Vec<u8>, String> {
+    ssh.args(["--", host, program]);
+    output_of(ssh, input).await
+}
+
+/// Runs a command and returns its output, or the last line of its error output.
+pub(crate) async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, String> {
+    let mut command = tokio::process::Command::from(command);
+    command.kill_on_drop(true);
     command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
     let unheard = |error: io::Error| error.to_string();
     let mut ssh = command.spawn().map_err(unheard)?;
@@ -381,12 +429,12 @@ fn keep(line: &Weak<Mutex<SshProcess>>, again: impl Fn() -> Option<SshProcess>) 
     }
 }
 
-fn held<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn held<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reads at most `limit` bytes of `pipe`. The rest is discarded, so that it does not block the other end.
-async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Result<Vec<u8>> {
+pub(crate) async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     let Some(mut pipe) = pipe else { return Ok(bytes) };
     (&mut pipe).take(limit).read_to_end(&mut bytes).await?;
@@ -397,23 +445,27 @@ async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Result<
 /// Returns an ssh command that never asks a question, and shares no connection with others.
 fn ssh_to(program: &OsStr, destination: &Destination) -> Command {
     let mut command = Command::new(program);
-    command.args(["-T", "-o", "BatchMode=yes", "-o", &format!("ConnectTimeout={CONNECT_S}")]);
-    command.args(["-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"]);
-    command.args(["-o", "ControlMaster=no", "-o", "ControlPath=none"]);
+    batch_mode(&mut command);
     if let Some(port) = destination.port {
         command.args(["-p", &port.to_string()]);
     }
     command
 }
 
+fn batch_mode(command: &mut Command) {
+    command.args(["-T", "-o", "BatchMode=yes", "-o", &format!("ConnectTimeout={CONNECT_S}")]);
+    command.args(["-o", "ServerAliveInterval=5", "-o", "ServerAliveCountMax=3"]);
+    command.args(["-o", "ControlMaster=no", "-o", "ControlPath=none"]);
+}
+
 /// Returns the last line of ssh's error output.
-fn last_words(said: &str) -> String {
+pub(crate) fn last_words(said: &str) -> String {
     let last = said.lines().rev().map(str::trim).find(|line| !line.is_empty());
     last.unwrap_or("ssh ended without an error message").to_owned()
 }
 
 /// True if `text` needs no quoting in a shell, and cannot be an option of ssh. `also` has more allowed characters.
-fn is_plain(text: &str, also: &str) -> bool {
+pub(crate) fn is_plain(text: &str, also: &str) -> bool {
     let fits = |one: char| one.is_ascii_alphanumeric() || "-_.".contains(one) || also.contains(one);
     !text.is_empty() && !text.starts_with('-') && text.chars().all(fits)
 }

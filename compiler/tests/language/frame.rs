@@ -76,7 +76,9 @@ pub fn framed(example: &str) -> String {
     }
     text.push_str(FRAME_BEGINS);
     for (sign, line) in FRAME {
-        if !example.lines().any(|own| own.starts_with(sign)) {
+        // Hosts have no network.
+        let is_wanted = sign != "resource net " || !example.contains("ssh.Provider");
+        if is_wanted && !example.lines().any(|own| own.starts_with(sign)) {
             text.push_str(&line.replace("LEADER", &leader_of(example)));
         }
     }

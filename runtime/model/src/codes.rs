@@ -85,6 +85,9 @@ pages! {
     "KIT7060": "service of a new member does not start",
     "KIT7061": "waiting for a load balancer",
     "KIT7062": "the autoscaling hook failed",
+    "KIT7063": "host does not answer, and Kit restarts it",
+    "KIT7064": "host does not answer, and Kit cannot restart it",
+    "KIT7065": "the boot of a host failed",
 }
 
 #[cfg(test)]

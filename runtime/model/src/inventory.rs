@@ -47,11 +47,31 @@ pub struct Inventory {
     /// Load balancers that are ready, by address.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub load_balancers: BTreeMap<Address, LoadBalancer>,
+    /// Problems of hosts that Kit did not create, by machine.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub problems: BTreeMap<MachineId, HostProblem>,
     /// Details by provider ID, for `kitc status`. No decision depends on them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Details>,
     /// Start time of the listing.
     pub at: Now,
+}
+
+/// Problem of a host that Kit did not create, and cannot replace.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HostProblem {
+    /// It does not answer. Its machine and volume are listed in an unknown state, and only the cluster and the member in their tags are true.
+    Unreachable {
+        /// Error of the connection.
+        why: String,
+        /// True if it has a power command, so that [`crate::Action::RebootMachine`] works.
+        has_power: bool,
+    },
+    /// Its last boot failed, with this error.
+    BootFailed(String),
+    /// Docker does not answer.
+    DockerDown,
 }
 
 /// Details of a machine or volume, as far as the provider reports them.
@@ -225,6 +245,12 @@ impl Inventory {
     /// Returns the machines of `address`, including terminated ones.
     pub fn machines_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Machine> {
         self.machines.iter().filter(move |machine| machine.marks.address == *address)
+    }
+
+    /// True if the machine is a host that does not answer.
+    #[must_use]
+    pub fn is_unreachable(&self, machine: &MachineId) -> bool {
+        matches!(self.problems.get(machine), Some(HostProblem::Unreachable { .. }))
     }
 
     /// Returns all volumes, including those without a member.

@@ -40,8 +40,8 @@ pub use identity::{
     Token, VolumeId,
 };
 pub use inventory::{
-    Attachment, ClusterClaim, Details, Inventory, LiveResource, LoadBalancer, Machine, MachineState, OwnershipTags,
-    Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
+    Attachment, ClusterClaim, Details, HostProblem, Inventory, LiveResource, LoadBalancer, Machine, MachineState,
+    OwnershipTags, Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
 };
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
@@ -55,4 +55,6 @@ pub use swarm::{
     Availability, Claim, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeRole, NodeState, Reachability, SwarmView,
 };
 pub use ticket::{BootEntry, CaDigest, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey};
-pub use traits::{Admission, LeaderDetector, Provider, ProviderError, SpecStore, SwarmControl, VOLUME};
+pub use traits::{
+    Admission, LeaderDetector, NewHost, Provider, ProviderError, SpecStore, StepLog, SwarmControl, VOLUME,
+};

@@ -268,6 +268,21 @@ pub enum Condition {
         load_balancer: Address,
         left_ms: u64,
     },
+    /// A host does not answer, and Kit waits before it runs the power command, or after a restart.
+    HostRestarts {
+        why: String,
+        is_restarted: bool,
+        left_ms: u64,
+    },
+    /// A host does not answer, and Kit cannot bring it back.
+    HostUnreachable {
+        why: String,
+        /// The reason why Kit does not restart it.
+        because: String,
+    },
+    BootFailed {
+        why: String,
+    },
     #[serde(rename = "not-missed-yet")]
     NodeStillReady {
         node: NodeId,
@@ -292,6 +307,7 @@ impl Condition {
                 | Self::IpHeldByUnmanaged { .. }
                 | Self::RevisionUnreadable { .. }
                 | Self::NeedsOutage
+                | Self::HostUnreachable { .. }
                 | Self::PairingChanged { .. }
                 | Self::ServiceNotStarted { .. }
         )
@@ -378,6 +394,9 @@ impl Condition {
             Self::OperatorTerminates { .. } => "KIT7055",
             Self::RecoveryFailed { .. } => "KIT7056",
             Self::NodeStillReady { .. } => "KIT7057",
+            Self::HostRestarts { .. } => "KIT7063",
+            Self::HostUnreachable { .. } => "KIT7064",
+            Self::BootFailed { .. } => "KIT7065",
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
@@ -480,6 +499,17 @@ impl fmt::Display for Condition {
             }
             Self::HookFailed { why } => write!(f, "autoscaling is on hold: {why}"),
             Self::LeavingService { by: Some(by) } => write!(f, "leaving the service: {by} removes it"),
+            Self::HostRestarts { why, is_restarted: false, left_ms: 0 } => {
+                write!(f, "host does not answer ({why}); its power command is next")
+            }
+            Self::HostRestarts { why, is_restarted: false, left_ms } => {
+                write!(f, "host does not answer ({why}); its power command runs in {}", after(left_ms))
+            }
+            Self::HostRestarts { why, left_ms, .. } => {
+                write!(f, "host was restarted and does not answer yet ({why}); waiting at most {}", after(left_ms))
+            }
+            Self::HostUnreachable { why, because } => write!(f, "host does not answer ({why}); {because}"),
+            Self::BootFailed { why } => write!(f, "boot failed, and is repeated: {why}"),
             Self::LeavingService { by: None } => {
                 write!(f, "leaves the service once all members that stay are healthy")
             }

@@ -31,6 +31,8 @@ pub struct Policy {
     pub join_ms: u64,
     /// Time for a node to return after a reboot.
     pub reboot_ms: u64,
+    /// Time for a host to answer after a restart. The self-test of a server takes minutes.
+    pub host_boot_ms: u64,
     /// Lifetime of a join ticket.
     pub ticket_ms: u64,
     /// Number of failures in a row after which replacements of a member are paused.
@@ -70,6 +72,7 @@ impl Default for Policy {
             reset_failures_ms: 600_000,
             join_ms: 300_000,
             reboot_ms: 180_000,
+            host_boot_ms: 600_000,
             ticket_ms: 900_000,
             max_failures: 3,
             mass_failure_percent: 40,

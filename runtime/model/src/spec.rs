@@ -438,7 +438,7 @@ fn content_of(instance: &Instance, fingerprints: &Fingerprints, address: &str) -
 }
 
 /// Returns the fields that a running machine cannot change. It can change its tags, its load balancers, the size and speed of its data volume, the
-/// subnets of its network, and a `setup` that is only for new machines.
+/// subnets of its network, the login and the power command of a host, and a `setup` that is only for new machines.
 fn replacing(properties: &Properties) -> Cow<'_, Properties> {
     let mut properties = Cow::Borrowed(properties);
     for subnets in ["subnets", "public_subnets"] {
@@ -448,7 +448,7 @@ fn replacing(properties: &Properties) -> Cow<'_, Properties> {
             network.remove(subnets);
         }
     }
-    for field in ["load_balancers", "tags"] {
+    for field in ["host", "load_balancers", "port", "power", "tags", "user"] {
         if properties.contains_key(field) {
             properties.to_mut().remove(field);
         }

@@ -1,5 +1,6 @@
 //! Interfaces to the provider, the Docker Engine and the store. All implementations pass the tests of `kit-conformance`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
@@ -40,6 +41,18 @@ impl fmt::Display for ProviderError {
 
 impl std::error::Error for ProviderError {}
 
+/// Receiver of progress messages.
+pub type StepLog<'a> = &'a (dyn Fn(&str) + Send + Sync);
+
+/// Planned change of a host that is not part of the cluster yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewHost {
+    /// True if it is a node of the Swarm already, and stays that node.
+    pub is_adopted: bool,
+    /// Description for a plan.
+    pub what: String,
+}
+
 /// Kind of a member's volume in [`Provider::can_change`].
 pub const VOLUME: &str = "Volume";
 
@@ -63,6 +76,22 @@ pub trait Provider: Send + Sync {
 
     /// Checks that machines can be created, without creating one. Returns the first that cannot, and the reason.
     async fn check_machines(&self, _machines: &[MachineRequest]) -> Result<(), (Address, String)> {
+        Ok(())
+    }
+
+    /// Checks the hosts of `spec` that exist without Kit, and describes what Kit does to each new one. Changes nothing.
+    async fn check_hosts(&self, _spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError> {
+        Ok(BTreeMap::new())
+    }
+
+    /// Prepares the hosts of `spec` before it is committed, so that the managers can reach them. Only operators call it. `step` gets a line
+    /// for each change. Returns the members with a host that was installed again, and has lost its Swarm state.
+    async fn prepare_hosts(&self, _spec: &Spec, _step: StepLog<'_>) -> Result<Vec<Address>, ProviderError> {
+        Ok(Vec::new())
+    }
+
+    /// Ends the managers' access to hosts that were removed from the cluster. `spec` is committed and up to date.
+    async fn prune_hosts(&self, _spec: &Spec, _step: StepLog<'_>) -> Result<(), ProviderError> {
         Ok(())
     }
 

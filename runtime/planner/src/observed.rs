@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Inventory, Machine, MachineId, MachineState, Node, NodeRole, NodeState, Role, ServiceReport, Spec,
-    SwarmView, Token, Volume, VolumeState,
+    Address, Inventory, Machine, MachineId, MachineState, Node, NodeRole, NodeState, Reachability, Role, ServiceReport,
+    Spec, SwarmView, Token, Volume, VolumeState,
 };
 
 /// One observation, grouped by address.
@@ -28,7 +28,10 @@ pub(crate) struct ObservedMember<'a> {
 impl<'a> ObservedState<'a> {
     pub(crate) fn new(spec: &'a Spec, inventory: &'a Inventory, swarm: &'a SwarmView) -> Self {
         let mut members: BTreeMap<&Address, ObservedMember<'_>> = BTreeMap::new();
-        for machine in &inventory.machines {
+        // Kit cannot terminate a host that does not answer. Once an operator removes it from the file, it counts as gone.
+        let is_given_up =
+            |it: &Machine| inventory.is_unreachable(&it.id) && spec.content_of(&it.marks.address).is_none();
+        for machine in inventory.machines.iter().filter(|machine| !is_given_up(machine)) {
             members.entry(&machine.marks.address).or_default().machines.push(machine);
         }
         for volume in &inventory.volumes {
@@ -137,6 +140,14 @@ impl<'a> ObservedMember<'a> {
     /// True if the Swarm lists a manager that answers.
     pub(crate) fn has_healthy_voter(&self) -> bool {
         self.nodes.iter().any(|node| node.is_healthy_voter())
+    }
+
+    /// True if the Swarm reports all nodes as down, or as unreachable voters.
+    pub(crate) fn has_only_down_nodes(&self) -> bool {
+        self.nodes.iter().all(|node| {
+            node.state != NodeState::Ready && !node.is_unknown()
+                || node.manager.is_some_and(|status| status.reachability == Reachability::Unreachable)
+        })
     }
 
     /// The node of `machine`. Of several, one that is ready, then one that votes.

@@ -6,6 +6,7 @@
 //! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
 //! | `plan/groups.rs` | rolling updates, and slots of groups with a count |
 //! | `plan/autoscale.rs` | the count of groups with a range |
+//! | `plan/host.rs` | hosts that do not answer, and that Kit cannot replace |
 //! | `plan/volume.rs` | the volume of a member |
 //! | `plan/data_volume.rs` | the second volume of a worker |
 //! | `plan/load_balancer.rs` | the targets of load balancers |
@@ -16,6 +17,7 @@ mod autoscale;
 mod data_volume;
 mod disruption;
 mod groups;
+mod host;
 mod load_balancer;
 mod member;
 mod removal;

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use kit_model::{
-    Action, Address, Availability, BootFinding, Call, ClusterState, ErrorClass, Generation, Inventory, MachineId,
-    MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
+    Action, Address, Availability, BootFinding, Call, CallError, ClusterState, ErrorClass, Generation, Inventory,
+    MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
 };
 use serde::{Deserialize, Serialize};
 
@@ -34,6 +34,8 @@ pub struct ReconcileState {
     absent_volumes: BTreeMap<Address, Absence>,
     /// Nodes that are down although their machine runs.
     down: BTreeMap<Address, u64>,
+    /// Hosts that do not answer, and whether their nodes are down.
+    unreachable: BTreeMap<Address, (bool, u64)>,
     /// New machines without a node yet.
     joining: BTreeMap<Address, (MachineId, u64)>,
     /// Open operations.
@@ -47,6 +49,8 @@ pub struct ReconcileState {
     unconfirmed: BTreeMap<Address, u64>,
     /// Answered reboots of this leader.
     reboots: BTreeMap<Address, u64>,
+    /// Errors of reboots that certainly had no effect.
+    failed_reboots: BTreeMap<Address, String>,
     /// Terminations that this leader requested.
     #[serde(rename = "ends")]
     terminations: BTreeMap<Address, u64>,
@@ -130,6 +134,7 @@ impl ReconcileState {
             absent: take(&mut self.absent),
             absent_volumes: take(&mut self.absent_volumes),
             down: take(&mut self.down),
+            unreachable: take(&mut self.unreachable),
             joining: take(&mut self.joining),
             operations: take(&mut self.operations),
             draining: take(&mut self.draining),
@@ -219,6 +224,11 @@ impl ReconcileState {
             seen.note_absence(&mut self.absent, &before.absent, address);
             return;
         };
+        if seen.inventory.is_unreachable(&machine.id) {
+            let is_down = member.has_only_down_nodes();
+            let known = before.unreachable.get(address).copied().filter(|(was_down, _)| *was_down == is_down);
+            self.unreachable.insert(address.clone(), known.unwrap_or((is_down, now.boot_ms)));
+        }
         let is_running = machine.state == MachineState::Running;
         let node = member.assess(role, has_volume).node;
         if node.is_ready() || (node == NodeHealth::NotNeeded && is_running) {
@@ -268,6 +278,7 @@ impl ReconcileState {
         match call.action {
             Action::RebootMachine { .. } => {
                 self.reboots.remove(&call.address);
+                self.failed_reboots.remove(&call.address);
             }
             Action::TerminateMachine { .. } => {
                 self.terminations.insert(call.address.clone(), now.boot_ms);
@@ -280,6 +291,9 @@ impl ReconcileState {
     pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) {
         if matches!(call.action, Action::RebootMachine { .. }) && !matches!(outcome, Outcome::Unknown(_)) {
             self.reboots.insert(call.address.clone(), now.boot_ms);
+            if let Outcome::NotSent(why) | Outcome::Refused(CallError { message: why, .. }) = outcome {
+                self.failed_reboots.insert(call.address.clone(), why.clone());
+            }
         }
         let creates = matches!(
             call.action,
@@ -332,6 +346,11 @@ impl ReconcileState {
         self.down.get(address).map(|since| now.since(*since))
     }
 
+    /// Time since a host does not answer and its node is as it is now: down or not.
+    pub(crate) fn unreachable_for(&self, address: &Address, now: Now) -> u64 {
+        self.unreachable.get(address).map_or(0, |(_, since)| now.since(*since))
+    }
+
     /// Time since this new machine is expected to join.
     pub(crate) fn joining_for(&self, address: &Address, machine: &MachineId, now: Now) -> u64 {
         self.joining.get(address).map_or(0, |(id, since)| if id == machine { now.since(*since) } else { 0 })
@@ -372,6 +391,11 @@ impl ReconcileState {
         policy.settle_ms.saturating_sub(now.since(since))
     }
 
+    /// Error of the last reboot of `address`, if it had no effect.
+    pub(crate) fn failed_reboot(&self, address: &Address) -> Option<&str> {
+        self.failed_reboots.get(address).map(String::as_str)
+    }
+
     /// True if no termination of `address` can still take effect, and it has been healthy for as long.
     pub(crate) fn survived_termination(&self, address: &Address, now: Now, policy: &Policy) -> bool {
         let sent = self.terminations.get(address).is_some_and(|sent| now.since(*sent) < policy.settle_ms);
@@ -387,9 +411,10 @@ impl ReconcileState {
         self.unconfirmed.keys()
     }
 
-    /// Members and slots with a running machine and a node that is down.
+    /// Members and slots with a node that is down, on a running machine or on a host that does not answer.
     pub(crate) fn down(&self) -> impl Iterator<Item = &Address> {
-        self.down.keys()
+        let hosts = self.unreachable.iter().filter(|(_, (is_down, _))| *is_down);
+        self.down.keys().chain(hosts.map(|(address, _)| address))
     }
 
     /// Members and slots without a machine in the listings.

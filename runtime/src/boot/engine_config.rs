@@ -25,11 +25,21 @@ impl EngineConfig {
 
     /// Returns true if the labels of this machine are in it: Docker was started here before.
     pub(super) fn says(&self, document: &BootDocument) -> Result<bool, OperatorError> {
-        Ok(self.labelled(document)?.is_none())
+        Ok(self.labelled(Some(document))?.is_none())
     }
 
     /// Adds the labels of this machine. Returns false if they are there already.
     pub(super) fn say(&self, document: &BootDocument) -> Result<bool, OperatorError> {
+        self.write(Some(document))
+    }
+
+    /// Removes Kit's labels. An empty list stays, because Docker keeps its labels when it reloads a file without that setting. Returns false if
+    /// there are none.
+    pub(super) fn remove_labels(&self) -> Result<bool, OperatorError> {
+        self.write(None)
+    }
+
+    fn write(&self, document: Option<&BootDocument>) -> Result<bool, OperatorError> {
         let Some(text) = self.labelled(document)? else { return Ok(false) };
         atomic_file::replace_config(&self.path, &text).map_err(|error| self.failed(&error.to_string()))?;
         Ok(true)
@@ -39,8 +49,8 @@ impl EngineConfig {
         OperatorError::new(codes::ENGINE_NOT_STARTED, format!("{}: {why}", self.path.display()))
     }
 
-    /// Returns the file with the labels of this machine, unless it has them.
-    fn labelled(&self, document: &BootDocument) -> Result<Option<Vec<u8>>, OperatorError> {
+    /// Returns the file with the labels of this machine, or without any of Kit. None if it is like that already.
+    fn labelled(&self, document: Option<&BootDocument>) -> Result<Option<Vec<u8>>, OperatorError> {
         let failed = |why: String| self.failed(&why);
         let bytes =
             atomic_file::read_limited(&self.path, MAX_CONFIG_BYTES).map_err(|error| failed(error.to_string()))?;
@@ -56,17 +66,15 @@ impl EngineConfig {
             Some(_) => return Err(failed("`labels` must be a list".to_owned())),
         };
         let before = labels.clone();
-        let ours = [
-            (UID_LABEL, document.uid.to_string()),
-            (ADDRESS_LABEL, document.address.to_string()),
-            (GENERATION_LABEL, document.generation.0.to_string()),
-        ];
+        let names = [UID_LABEL, ADDRESS_LABEL, GENERATION_LABEL];
         let is_ours = |label: &Value| {
             let name = label.as_str().and_then(|label| label.split_once('=')).map(|(name, _)| name);
-            ours.iter().any(|(ours, _)| name == Some(*ours))
+            name.is_some_and(|name| names.contains(&name))
         };
         labels.retain(|label| !is_ours(label));
-        labels.extend(ours.iter().map(|(name, text)| Value::String(format!("{name}={text}"))));
+        let values =
+            document.into_iter().flat_map(|it| [it.uid.to_string(), it.address.to_string(), it.generation.to_string()]);
+        labels.extend(names.iter().zip(values).map(|(name, value)| Value::String(format!("{name}={value}"))));
         if labels == before {
             return Ok(None);
         }

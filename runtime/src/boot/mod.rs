@@ -3,6 +3,7 @@
 mod disk;
 mod engine_config;
 mod engine_startup;
+mod host;
 mod host_keys;
 mod join;
 mod new_cluster;
@@ -33,6 +34,7 @@ use crate::machine::{ThisMachine, boot_document_at};
 use crate::mounts::is_mounted;
 use crate::services::{self, Service, Services};
 use disk::Disk;
+pub(crate) use host::{HOST_RECORD, Installation};
 use host_keys::HostKeys;
 use join::{Asked, Entering};
 pub use new_cluster::manager_state;
@@ -218,6 +220,10 @@ impl Machine<'_> {
         if self.document.data.is_some() {
             return self.boot_service().await;
         }
+        if self.is_host() {
+            let accepted = Installation { places: self.places }.accept_changes(&self.document).await;
+            accepted.map_err(|why| OperatorError::new(codes::ENGINE_NOT_STARTED, why))?;
+        }
         let mut runs = self.engine_is_ours().await?;
         self.force_new_cluster &= !runs || !self.has_leader().await;
         let (finding, record, entry) = self.judge(&mut runs).await?;
@@ -256,6 +262,11 @@ impl Machine<'_> {
         let node = self.come_in(entry).await?;
         self.watch_rebalance().await;
         Ok(Booted { changed: self.steps.changed(), node })
+    }
+
+    /// True on a host that Kit did not create.
+    fn is_host(&self) -> bool {
+        self.places.document.with_file_name(HOST_RECORD).exists()
     }
 
     /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left alone.
@@ -297,16 +308,9 @@ impl Machine<'_> {
 
     /// Installs the boot service. This is the first step, so that a failed boot is repeated.
     async fn keep_boot(&mut self) -> Result<(), OperatorError> {
-        let word = |path: &std::path::Path| path.display().to_string();
-        let user_data = self.places.document.with_file_name(USER_DATA);
-        let command = if user_data.exists() {
-            vec!["/bin/sh".to_owned(), word(&user_data)]
-        } else {
-            vec![word(&self.places.program), "boot".to_owned(), word(&self.places.document)]
-        };
-        let description = "Kit boots this machine";
-        let service = Service { name: BOOT, description, command };
-        let kept = self.services.keep_boot(&service, self.document.data.is_none()).await.map_err(|why| {
+        // Docker on a host has no volume to wait for.
+        let guards_engine = self.document.data.is_none() && !self.is_host();
+        let kept = self.services.keep_boot(&boot_service(self.places), guards_engine).await.map_err(|why| {
             let why = format!("cannot install {BOOT}.service: {why}");
             OperatorError::new(codes::ENGINE_NOT_STARTED, why)
         })?;
@@ -601,6 +605,18 @@ fn locked() -> OperatorError {
 
 fn silent(error: &EngineError) -> OperatorError {
     OperatorError::new(codes::ENGINE_NOT_STARTED, format!("cannot read the Swarm state of Docker: {error}"))
+}
+
+/// Returns the service that boots a machine with systemd.
+fn boot_service(places: &BootPlaces) -> Service {
+    let word = |path: &std::path::Path| path.display().to_string();
+    let user_data = places.document.with_file_name(USER_DATA);
+    let command = if user_data.exists() {
+        vec!["/bin/sh".to_owned(), word(&user_data)]
+    } else {
+        vec![word(&places.program), "boot".to_owned(), word(&places.document)]
+    };
+    Service { name: BOOT, description: "Kit boots this machine", command }
 }
 
 /// Returns the service of the controller.

@@ -18,10 +18,10 @@ use crate::machine::ThisMachine;
 use crate::{atomic_file, codes, providers, services};
 
 /// All secrets of the cluster by fingerprint, in the directory of the boot document of its first machine.
-const OF_CLUSTER: &str = "secrets.json";
+pub(super) const OF_CLUSTER: &str = "secrets.json";
 
 /// Exists once the Swarm has them.
-const IN_SWARM: &str = "secrets.done";
+pub(super) const IN_SWARM: &str = "secrets.done";
 
 /// The copy on a volume, among Kit's own files there.
 const COPY: &str = "kit/setup-secrets.json";

@@ -16,13 +16,13 @@ use crate::error::OperatorError;
 use crate::{atomic_file, codes};
 
 /// The script as the provider resolved it, in the directory of the boot document.
-const SCRIPT: &str = "setup.json";
+pub(super) const SCRIPT: &str = "setup.json";
 
 /// The same script as a shell runs it.
 const RENDERED: &str = "setup";
 
 /// Exists once the script succeeded.
-const DONE: &str = "setup.done";
+pub(super) const DONE: &str = "setup.done";
 
 /// The values of its secret variables, while it runs.
 const SECRETS: &str = "setup-secrets";
@@ -116,7 +116,7 @@ async fn run(
     match command.status().await {
         Ok(status) if status.success() => Ok(()),
         Ok(status) => Err(failed(&status.to_string()).with_help(format!(
-            "the script is {}; the log of the boot has its output; it runs again with the next attempt",
+            "the script is {}; `kitc logs` for this member shows its output; it runs again with the next attempt",
             path.display()
         ))),
         Err(error) => Err(failed(&format!("cannot run it: {error}"))),

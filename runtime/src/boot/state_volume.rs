@@ -14,7 +14,7 @@ use crate::mounts::is_mounted;
 use crate::{atomic_file, codes};
 
 /// File on a volume with its member.
-const RECORD: &str = "kit/volume.json";
+pub(super) const RECORD: &str = "kit/volume.json";
 
 /// Maximum size of this file, in bytes. It has three names.
 const MAX_RECORD_BYTES: usize = 16 << 10;

@@ -3,12 +3,13 @@
 
 use std::time::Duration;
 
-use kit_model::{ClusterClaim, ClusterUid, ErrorClass, Outcome, Plan, RevisionId, Step};
+use kit_model::{ClusterClaim, ClusterUid, ErrorClass, Inventory, Outcome, Plan, RevisionId, Step};
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
 use super::commit::Revision;
 use super::follow::targets_of;
+use super::hosts::boot_failure;
 use super::send::{refused, trouble};
 use super::{Operator, Progress};
 use crate::codes;
@@ -49,7 +50,8 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Begun, OperatorError> {
         let revision = &self.backend.beginning(revision)?;
-        self.backend.fetch_images(&revision.spec, progress).await?;
+        self.backend.prepare(revision, progress).await?;
+        self.prepare_hosts(&revision.spec, progress).await?;
         let uid = self.claim().await?.uid;
         let deadline = Instant::now() + timeout;
         let total = targets_of(&revision.spec);
@@ -85,7 +87,7 @@ impl Operator {
                         }
                     }
                     if plan.steps.is_empty() {
-                        waits_for = what_waits(&plan).unwrap_or(waits_for);
+                        waits_for = what_waits(&plan, &inventory).unwrap_or(waits_for);
                     }
                     if !sends {
                         progress.waiting(done.min(total), total, &waits_for);
@@ -145,9 +147,9 @@ impl Operator {
 }
 
 /// Returns the first condition of a plan without steps.
-fn what_waits(plan: &Plan) -> Option<String> {
+fn what_waits(plan: &Plan, inventory: &Inventory) -> Option<String> {
     plan.blocked.first().map(|blocked| match &blocked.address {
-        Some(address) => format!("{address}: {}", blocked.reason),
+        Some(address) => format!("{address}: {}", boot_failure(inventory, address).as_ref().unwrap_or(&blocked.reason)),
         None => blocked.reason.to_string(),
     })
 }

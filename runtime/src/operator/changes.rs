@@ -27,6 +27,8 @@ pub struct PlannedChange {
 pub enum ChangeKind {
     /// It does not exist, or its machine is gone.
     Create,
+    /// It is a node of the Swarm already, and keeps running.
+    Adopt,
     /// Its node or its configuration changes, and its machine keeps running.
     Update,
     /// It gets a new machine and keeps its name, IP address and volume.
@@ -95,6 +97,7 @@ pub(super) fn changes(
         }
     }
     let pinned = spec.pinned_ips();
+    let has_hosts = crate::has_hosts(&spec.provider.kind);
     for group in spec.groups.values() {
         let before = committed.and_then(|committed| committed.groups.get(&group.name));
         let node_changes = before.map(|before| node_changes(before, group)).unwrap_or_default();
@@ -117,9 +120,17 @@ pub(super) fn changes(
             let own = member.and_then(|member| member.ip);
             let mut ips = machines.iter().filter_map(|machine| machine.ip);
             let of_another = ips.find(|ip| Some(*ip) != own && pinned.contains(ip));
-            if machines.iter().any(|machine| Some(&machine.marks.content) != spec.content_of(address)) {
+            let is_outdated = |machine: &&Machine| match inventory.is_unreachable(&machine.id) {
+                true => committed.is_some_and(|committed| committed.content_of(address) != spec.content_of(address)),
+                false => Some(&machine.marks.content) != spec.content_of(address),
+            };
+            if machines.iter().any(is_outdated) {
                 let differs = machine_changes(committed, spec, address);
-                add(address, ChangeKind::Replace, format!("replace machine: {differs}{keeps}"));
+                let why = match has_hosts {
+                    true => format!("stop Docker, run `setup` and start Docker again: {differs}"),
+                    false => format!("replace machine: {differs}{keeps}"),
+                };
+                add(address, ChangeKind::Replace, why);
             } else if let Some(ip) = of_another {
                 let why = format!("replace machine: its IP {ip} belongs to another member{keeps}");
                 add(address, ChangeKind::Replace, why);
@@ -138,7 +149,13 @@ pub(super) fn changes(
         }
         let ids: Vec<&str> = machines.iter().map(|machine| machine.id.as_str()).collect();
         let keeps = volume(address).map(|id| format!("; volume {id} is kept")).unwrap_or_default();
-        add(address, ChangeKind::Delete, format!("delete machine {}{keeps}", ids.join(", ")));
+        let why = match has_hosts {
+            true => {
+                "drain its node, remove it from the Swarm and stop Docker; the host and its data are kept".to_owned()
+            }
+            false => format!("delete machine {}{keeps}", ids.join(", ")),
+        };
+        add(address, ChangeKind::Delete, why);
     }
     changes
 }
@@ -146,7 +163,9 @@ pub(super) fn changes(
 /// Returns the names of the fields that change while the machine keeps running, if there are any.
 fn changes_in_place(committed: &Spec, spec: &Spec, address: &Address) -> Option<String> {
     let (before, after) = (&committed.machine_of(address)?.properties, &spec.machine_of(address)?.properties);
-    let fields = ["load_balancers", "tags"].into_iter().filter(|name| before.get(*name) != after.get(*name));
+    let fields = ["host", "load_balancers", "port", "power", "tags", "user"]
+        .into_iter()
+        .filter(|name| before.get(*name) != after.get(*name));
     Some(fields.collect::<Vec<_>>().join(", ")).filter(|fields| !fields.is_empty())
 }
 

@@ -72,6 +72,7 @@ impl Operator {
         let commits =
             |head: &ClusterState| kit_planner::commit_revision(head, base, &committed, &new.spec, &can_change);
         if reached.head.as_ref().is_some_and(|head| commits(&head.value).is_ok()) {
+            self.prepare_hosts(&new.spec, progress).await?;
             self.update_resources(&committed, &new.spec.at_maximum(), progress).await?;
         }
         let commit = Commit { by: author(), at_wall_ms: self.backend.clock_now().wall_ms };

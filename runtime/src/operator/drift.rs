@@ -7,6 +7,8 @@ use kit_model::{
     SwarmView, Volume,
 };
 
+use super::hosts::host_problem;
+
 /// One difference between the cluster and its revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Drift {
@@ -76,6 +78,7 @@ pub(super) fn drift(
     for group in spec.groups.values() {
         for address in &addresses_of(group) {
             if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
+                let why = host_problem(inventory, address).filter(|_| kind != DriftKind::Outdated).unwrap_or(why);
                 add(Some(address), kind, why);
             } else if head.is_some_and(|head| head.intent(address).is_some()) {
                 add(Some(address), DriftKind::Stabilizing, "stabilizing".to_owned());

@@ -122,11 +122,16 @@ impl Operator {
         Ok(self.with_checked_machines(planned, &new.spec).await)
     }
 
-    /// Refuses a plan whose machines the provider cannot create.
+    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot join.
     async fn with_checked_machines(&self, mut planned: DryRun, spec: &Spec) -> DryRun {
-        if planned.refused.is_none()
-            && let Err(error) = self.check_machines(spec, &planned.changes).await
-        {
+        if planned.refused.is_some() {
+            return planned;
+        }
+        let checked = match self.check_machines(spec, &planned.changes).await {
+            Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
+            refused => refused,
+        };
+        if let Err(error) = checked {
             planned.refused = Some(Refusal { code: error.code.to_owned(), why: error.message });
         }
         planned

@@ -91,19 +91,35 @@ impl Operator {
                 expired(&newest, &states).about(format!("{member} does not have the newest state of the Swarm"))
             );
         }
-        progress.step(&format!("{member}: start the Swarm again from its Raft state"));
-        self.run_kitc(spec, member, recovery, &["boot", "--force-new-cluster"]).await.map_err(|why| {
-            // Without the error code of the other process.
-            let why = why.split_once("]: ").map_or(why.as_str(), |(_, why)| why);
-            OperatorError::new(codes::EXPIRED, format!("{member}: {why}"))
-                .with_help("run the same command again to continue")
-        })?;
+        self.force_new_cluster(spec, member, recovery, progress).await?;
         let lost = states.into_iter().filter(|(other, state)| other != member && state.is_expired());
         Ok(Electing::StartedAgain(lost.map(|(other, _)| other).collect()))
     }
 
+    /// Starts the Swarm again from the Raft state of `member`, as its only manager.
+    pub(super) async fn force_new_cluster(
+        &self,
+        spec: &Spec,
+        member: &Address,
+        recovery: &Recovery,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        progress.step(&format!("{member}: start the Swarm again from its Raft state"));
+        self.run_kitc(spec, member, recovery, &["boot", "--force-new-cluster"]).await.map(drop).map_err(|why| {
+            // Without the error code of the other process.
+            let why = why.split_once("]: ").map_or(why.as_str(), |(_, why)| why);
+            OperatorError::new(codes::NOT_IN_SWARM, format!("{member}: {why}"))
+                .with_help("run the same command again to continue")
+        })
+    }
+
     /// Returns the Swarm state on the volume of `member`.
-    async fn state_of(&self, spec: &Spec, member: &Address, recovery: &Recovery) -> Result<ManagerState, String> {
+    pub(super) async fn state_of(
+        &self,
+        spec: &Spec,
+        member: &Address,
+        recovery: &Recovery,
+    ) -> Result<ManagerState, String> {
         let asked = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
         let printed = timeout(self.patience(), asked).await.map_err(|_| "no answer in time".to_owned())??;
         let state: Option<ManagerState> = serde_json::from_slice(&printed).map_err(|error| error.to_string())?;

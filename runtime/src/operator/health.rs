@@ -235,7 +235,11 @@ impl Report {
                     .push(note("only a manager knows the state of the nodes", "kitc status --via ssh://USER@MANAGER"));
             }
             _ if self.needs_recovery => {
-                causes.push(problem("no manager is running, so the cluster cannot recover by itself", "kitc recover"));
+                let why = match self.members.iter().any(|member| member.is_manager() && member.is_running()) {
+                    true => "too few managers answer, so the cluster cannot recover by itself",
+                    false => "no manager is running, so the cluster cannot recover by itself",
+                };
+                causes.push(problem(why, "kitc recover"));
             }
             Health::Down if self.paused.is_some() && !self.has_quorum() => {
                 causes.push(problem("the cluster is paused, so it does not recover by itself", "kitc recover"));
@@ -299,7 +303,7 @@ impl Report {
         let is_held = self.controller_down.is_some() || self.paused.is_some() || self.needs_recovery;
         match self.health {
             _ if is_held => None,
-            Health::Updating => Some("The update continues by itself, one manager at a time."),
+            Health::Updating => Some("The update continues by itself."),
             Health::Degraded => Some("Kit repairs these nodes by itself, usually within two minutes."),
             Health::Down if self.has_quorum() => Some(
                 "The managers elect a new leader, usually within 20s. It then repairs the cluster. If that takes longer than two \

@@ -20,6 +20,7 @@ mod expired;
 mod follow;
 mod health;
 mod history;
+mod hosts;
 mod lost;
 mod outage;
 mod quorum;

@@ -31,7 +31,8 @@ impl Quorum {
             let machines = inventory.filter(|inventory| inventory.complete).zip(node.address.as_ref());
             machines.is_some_and(|(inventory, address)| {
                 let mut machines = inventory.machines_of(address).peekable();
-                machines.peek().is_some() && machines.all(|machine| machine.state != MachineState::Running)
+                machines.peek().is_some()
+                    && machines.all(|it| !matches!(it.state, MachineState::Running | MachineState::Unknown))
             })
         };
         let stopped = swarm.nodes.iter().filter(|node| node.is_healthy_voter()).filter(is_stopped).count();

@@ -69,7 +69,11 @@ impl Operator {
                  `kitc recover --via ssh://USER@MANAGER` checks their certificates",
             ));
         }
-        let recovered = self.bring_back(&anchor.uid, spec, false, recovery, progress).await?;
+        let restarted = self.recover_hosts(&anchor.uid, spec, &inventory, recovery, progress).await?;
+        let recovered = match restarted {
+            Some(lost) => Recovered::StartedAgain(lost),
+            None => self.bring_back(&anchor.uid, spec, false, recovery, progress).await?,
+        };
         if let Recovered::StartedAgain(lost) = &recovered
             && !lost.is_empty()
             && !self.backend.sees_no_swarm()

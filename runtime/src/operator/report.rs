@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kit_model::{
-    Address, Availability, BlockedCondition, ClusterState, Condition, Inventory, LeaseState, LoadBalancer,
+    Address, Availability, BlockedCondition, ClusterState, Condition, HostProblem, Inventory, LeaseState, LoadBalancer,
     MachineState, Node, NodeState, OperationKind, Reachability, RevisionId, Role, Spec, VolumeState,
 };
 use kit_planner::ControllerRole;
@@ -231,6 +231,7 @@ impl Operator {
         let mut conditions = conditions_of(view);
         if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
             add_ip_conflicts(&mut conditions, spec, inventory);
+            add_host_problems(&mut conditions, inventory, view.leader.is_some());
         }
         let found = spec
             .zip(view.inventory.as_ref().ok())
@@ -334,6 +335,28 @@ fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Invent
     }
 }
 
+/// Adds failed boots of hosts, and hosts that do not answer this machine, unless the leader reports them.
+fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_leader: bool) {
+    for machine in &inventory.machines {
+        let address = Some(machine.marks.address.clone());
+        let reason = match inventory.problems.get(&machine.id) {
+            Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why: why.clone() },
+            Some(HostProblem::Unreachable { why, .. }) if !has_leader || !conditions.contains_key(&address) => {
+                let because = if has_leader {
+                    "the Swarm leader has not reported that"
+                } else {
+                    "Kit restarts no host without a Swarm leader"
+                };
+                Condition::HostUnreachable { why: why.clone(), because: because.to_owned() }
+            }
+            _ => continue,
+        };
+        // The leader decides if a person is needed.
+        let report = ConditionReport::from(&BlockedCondition { address: address.clone(), reason });
+        conditions.insert(address, vec![ConditionReport { action_required: false, ..report }]);
+    }
+}
+
 /// Conditions that belong to no member. In a converged cluster those of groups and resources are outdated, except the error of a hook.
 fn conditions_of_no_member(conditions: Conditions, members: &[MemberReport], converged: bool) -> Vec<ConditionReport> {
     let of_members: BTreeSet<&Address> = members.iter().map(|member| &member.address).collect();
@@ -421,10 +444,14 @@ fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address
     members.iter().any(|member| member.state != MemberState::Ready).then(|| leader.clone())
 }
 
-/// True if no manager's machine is left of a cluster that was formed. An incomplete list proves no absence.
+/// True if no manager's machine is left of a cluster that was formed, or too few of their hosts answer for a quorum. An incomplete list proves no absence.
 fn needs_recovery(view: &ClusterView, spec: &Spec) -> bool {
     let Ok(inventory) = &view.inventory else { return false };
     let Some(leaders) = spec.leader_group() else { return false };
+    let is_lost = |address: &&Address| inventory.machines_of(address).any(|it| inventory.is_unreachable(&it.id));
+    if view.via.is_err() && leaders.members.iter().filter(is_lost).count() * 2 >= leaders.members.len() {
+        return true;
+    }
     let mut machines = leaders.members.iter().flat_map(|address| inventory.machines_of(address));
     inventory.complete && kit_planner::is_formed(inventory) && machines.all(|machine| machine.state.is_terminal())
 }

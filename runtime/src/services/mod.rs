@@ -83,6 +83,11 @@ pub(crate) fn of_this_machine(units: &Path) -> Box<dyn Services> {
     }
 }
 
+/// Stops a service of systemd, and removes its unit from `units`. No error if there is none.
+pub(crate) async fn remove(units: &Path, name: &str) -> Result<(), String> {
+    Systemctl::of_units(units, Path::new(RULES), Path::new(MAY_START)).remove(name).await
+}
+
 /// Returns Docker's service on this machine.
 pub(crate) fn engine_of_this_machine() -> Arc<dyn EngineService> {
     if Path::new(SERVICES_SOCKET).exists() {

@@ -87,6 +87,17 @@ impl Systemctl {
         Ok(is_new)
     }
 
+    /// Stops a service and removes its unit, with the rule of udev if that starts it.
+    pub(super) async fn remove(&self, name: &str) -> Result<(), String> {
+        let unit = format!("{name}.service");
+        if !self.units.join(&unit).exists() {
+            return Ok(());
+        }
+        self.run("disable", &["--now", &unit]).await?;
+        let rule = RULE.contains(&format!(" {unit}")).then(|| self.rules.join(RULE_FILE));
+        rule.into_iter().chain([self.units.join(unit)]).try_for_each(|path| atomic_file::remove(&path))
+    }
+
     /// Writes a unit file. Returns false if it has this text already.
     fn write(&self, name: &str, text: &str) -> Result<bool, String> {
         write_config(&self.units.join(name), text)

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use bollard::models::{NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum};
 use bollard::query_parameters::{DeleteNodeOptions, UpdateNodeOptions};
-use kit_model::{Action, Admission, Availability, Call, CallError, ErrorClass, NodeId, NodeRole, Outcome};
+use kit_model::{Action, Admission, Availability, Call, CallError, ErrorClass, Node, NodeId, NodeRole, Outcome};
 
 use crate::engine::{CALL_PATIENCE, Engine, EngineError, Refusal, words_of};
 
@@ -12,12 +12,7 @@ use crate::engine::{CALL_PATIENCE, Engine, EngineError, Refusal, words_of};
 pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>) -> Outcome {
     match &call.action {
         Action::SetAvailability { node, version, availability } => {
-            let wanted = match availability {
-                Availability::Active => NodeSpecAvailabilityEnum::ACTIVE,
-                Availability::Pause => NodeSpecAvailabilityEnum::PAUSE,
-                Availability::Drain => NodeSpecAvailabilityEnum::DRAIN,
-            };
-            change(engine, node, *version, admission, |spec| spec.availability = Some(wanted)).await
+            change(engine, node, *version, admission, |spec| set_availability(spec, *availability)).await
         }
         Action::SetRole { node, version, role } => {
             let wanted = match role {
@@ -35,6 +30,22 @@ pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>)
         other => {
             refused(ErrorClass::Fatal, "Unimplemented", &format!("\"{}\" is not a request for the Swarm", other.verb()))
         }
+    }
+}
+
+pub(crate) fn set_availability(spec: &mut NodeSpec, availability: Availability) {
+    spec.availability = Some(match availability {
+        Availability::Active => NodeSpecAvailabilityEnum::ACTIVE,
+        Availability::Pause => NodeSpecAvailabilityEnum::PAUSE,
+        Availability::Drain => NodeSpecAvailabilityEnum::DRAIN,
+    });
+}
+
+/// Changes a node for an operator, who needs no lease.
+pub(crate) async fn edit_node(engine: &Engine, node: &Node, edit: impl FnOnce(&mut NodeSpec)) -> Result<(), String> {
+    match change(engine, &node.id, node.version, &|| Ok(()), edit).await {
+        Outcome::Done => Ok(()),
+        Outcome::NotSent(why) | Outcome::Unknown(why) | Outcome::Refused(CallError { message: why, .. }) => Err(why),
     }
 }
 

@@ -5,11 +5,12 @@ use std::io::{self, Read as _};
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use bollard::models::NodeSpec;
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
-    Admission, BootDocument, BootEntry, Call, ClusterState, ClusterUid, CommitResult, IpNet, LeaderDetector,
-    Leadership, Outcome, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl, SwarmView, Ticket, TicketKey,
-    Versioned,
+    Address, Admission, BootDocument, BootEntry, Call, ClusterState, ClusterUid, CommitResult, IpNet, LeaderDetector,
+    Leadership, MEMBER_LABEL, NodeId, Outcome, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl,
+    SwarmView, Ticket, TicketKey, Versioned,
 };
 use tokio::sync::Mutex;
 
@@ -17,7 +18,7 @@ use crate::engine::Engine;
 use crate::leadership::OwnNode;
 use crate::local_engine::EngineService;
 use crate::names::{Names, UnfitUid};
-use crate::store::{head, key, revisions, secrets};
+use crate::store::{all_named, head, key, remove, revisions, secrets};
 use crate::{control, leadership, nodes};
 
 /// The Docker Engine of a manager.
@@ -87,6 +88,42 @@ impl ManagerEngine {
     /// If the Swarm does not answer, or the secret is not valid UTF-8.
     pub async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, StoreError> {
         secrets::read(&self.engine, &self.names, fingerprint).await
+    }
+
+    /// Records that `node` belongs to `member`. Only for a node that an operator has verified.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer, or lacks the node.
+    pub async fn record_member(&self, node: &NodeId, member: &Address) -> Result<(), String> {
+        let found = self.nodes().await?.nodes.into_iter().find(|found| found.id == *node);
+        let found = found.ok_or_else(|| format!("the Swarm has no node {node}"))?;
+        control::edit_node(&self.engine, &found, |spec| {
+            spec.labels.get_or_insert_default().insert(MEMBER_LABEL.to_owned(), member.to_string());
+        })
+        .await
+    }
+
+    /// Deletes the cluster's configs, and Kit's labels of all nodes. A node that Kit has drained gets its availability back. Only for a Swarm that Kit no
+    /// longer manages. May be repeated.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer.
+    pub async fn delete_cluster(&self) -> Result<(), String> {
+        let operations = self.head().await.ok().flatten().map(|head| head.value.operations).unwrap_or_default();
+        for node in self.nodes().await?.nodes {
+            let operation = node.claim.as_ref().and_then(|claim| operations.get(&claim.address));
+            let edit = |spec: &mut NodeSpec| {
+                spec.labels.iter_mut().for_each(|labels| labels.retain(|name, _| !name.starts_with("kit.")));
+                if let Some(former) = operation.and_then(|operation| operation.availability) {
+                    control::set_availability(spec, former);
+                }
+            };
+            control::edit_node(&self.engine, &node, edit).await?;
+        }
+        for config in all_named(&self.engine, self.names.prefix()).await.map_err(|error| error.to_string())? {
+            remove(&self.engine, &config.id).await.map_err(|error| error.to_string())?;
+        }
+        Ok(())
     }
 
     /// Returns the key of the cluster's join tickets. Creates a missing one.

@@ -44,6 +44,11 @@ impl Names {
         Ok(Self { prefix: format!("kit-{text}-") })
     }
 
+    /// Returns the prefix of all names.
+    pub(crate) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
     pub(crate) fn head(&self) -> String {
         format!("{}head", self.prefix)
     }

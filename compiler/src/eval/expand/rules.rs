@@ -88,8 +88,9 @@ impl<'a> Evaluator<'a> {
         self.complete(&config.fields, config.def, machine.origin, self.machine_span(def));
         let program = self.program;
         for (field, value) in program.schema(config.def).fields.iter().zip(&config.fields) {
-            if !matches!(field.name, own::IP | own::VOLUME) || matches!(value.data, Data::None) || value.is_unresolved()
-            {
+            // A host has a volume by default. Its rule about the IP reports the count.
+            let is_pinned = matches!(field.name, own::IP | own::VOLUME) && field.default.is_none();
+            if !is_pinned || matches!(value.data, Data::None) || value.is_unresolved() {
                 continue;
             }
             let (span, declared) = (self.origin_span(value.origin), program.def_span(def));
@@ -127,6 +128,10 @@ impl<'a> Evaluator<'a> {
         let mut is_checked = vec![false; requires.len()];
         let bit = |position: usize| if position < 64 { 1u64 << position } else { u64::MAX };
         let pinned = ip_at.map_or(0, bit) | volume_at.map_or(0, bit);
+        let power = program.names.find("power").and_then(|name| Some((name, schema.position(name)?)));
+        if let Some((name, position)) = power {
+            self.check_script_variables(name, &base[position]);
+        }
         // The stack has the fields of the group; those of each member replace them in turn.
         let bottom = self.stack.len();
         self.stack.extend_from_slice(base);
@@ -146,6 +151,9 @@ impl<'a> Evaluator<'a> {
             for (position, value) in &member.overrides {
                 self.stack[self.base + position] = value.clone();
                 changed |= bit(*position);
+                if let Some((name, _)) = power.filter(|(_, at)| at == position) {
+                    self.check_script_variables(name, value);
+                }
             }
             let member_loop = (changed != pinned).then(|| self.begin_loop(bottom, invariants.without(changed)));
             for (position, value) in [(ip_at, &member.ip), (volume_at, &member.volume)] {
@@ -223,7 +231,7 @@ impl<'a> Evaluator<'a> {
             let Item::Field { name, value, .. } = item else { continue };
             let Some(position) = schema.position(*name) else { continue };
             let value = self.eval(def.module, *value);
-            self.check_role_script(*name, &value);
+            self.check_script_variables(*name, &value);
             fields[position] = self.field_value(value, &schema.fields[position]);
             if program.names.text(*name) == "autoscale" {
                 self.check_hook(&mut fields[position]);
@@ -250,7 +258,7 @@ impl<'a> Evaluator<'a> {
         let Data::Record(fields) = &hook.data else { return };
         for (field, value) in fields.iter() {
             if matches!(value.data, Data::Script(_)) {
-                self.check_role_script(*field, value);
+                self.check_script_variables(*field, value);
             } else if value.has_runtime_field() {
                 let (span, field) = (self.origin_span(value.origin), self.program.names.text(*field));
                 let message = || format!("`{field}` of `autoscale` is known only at run time");
@@ -263,8 +271,8 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Reports variables of a role's script that only the `setup` of a machine can have.
-    fn check_role_script(&mut self, field: Name, value: &Value) {
+    /// Reports variables of a script that only the `setup` of a machine can have.
+    fn check_script_variables(&mut self, field: Name, value: &Value) {
         let Data::Script(script) = &value.data else { return };
         let program = self.program;
         let (span, field) = (self.origin_span(value.origin), program.names.text(field));
@@ -380,8 +388,19 @@ impl<'a> Evaluator<'a> {
         let names = ["id", "network", "cidr"].map(|text| program.names.find(text));
         let [Some(id), Some(network), Some(cidr)] = names else { return error() };
         let Some(config) = self.machine_config(def) else { return error() };
-        let Some(position) = program.schema(config.def).position(network) else { return error() };
         let group = program.path_of(def);
+        let Some(position) = program.schema(config.def).position(network) else {
+            // Hosts that exist already have no declared network. The address of the first one represents it.
+            let first = self.member_value(def, 0).map(|member| member.ip.clone());
+            let addresses = match first {
+                Some(Value { data: Data::Ip(ip), origin }) => Value::new(Data::Cidr(ip.into()), origin),
+                Some(unknown @ Value { data: Data::Unknown(_), .. }) => unknown,
+                _ => return error(),
+            };
+            let text = |text: &str| Value::new(Data::Str(text.into()), origin);
+            let fields = vec![(id, text(&group)), (network, text("")), (cidr, addresses)];
+            return Value::new(Data::List(Rc::new(vec![Value::new(Data::Record(Rc::new(fields)), origin)])), origin);
+        };
         let mut machines = Vec::new();
         if self.count_field(def).is_some() {
             machines.push((group, config.fields[position].clone()));

@@ -8,8 +8,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, Availability, BootFinding, Condition, GroupSpec, MEMBER_LABEL, Machine, MachineId,
-    MachineRequest, MachineState, Node, NodeRole, NodeState, Operation, OperationKind, RevisionId, Role, Token, Volume,
+    Action, Address, Approval, Availability, BootFinding, Condition, GroupSpec, HostProblem, MEMBER_LABEL, Machine,
+    MachineId, MachineRequest, MachineState, Node, NodeRole, NodeState, Operation, OperationKind, RevisionId, Role,
+    Token, Volume,
 };
 
 use super::{MemberContext, Planner, StepResult};
@@ -33,7 +34,10 @@ impl<'s> Planner<'s> {
         let live: Vec<&Machine> = it.observed.live().collect();
         match live[..] {
             [] => self.replace_machine(it, operation.as_ref()),
-            [machine] => self.repair_machine(it, operation.as_ref(), machine),
+            [machine] => match self.input.inventory.problems.get(&machine.id) {
+                Some(HostProblem::Unreachable { why, has_power }) => self.restart_host(it, machine, why, *has_power),
+                _ => self.repair_machine(it, operation.as_ref(), machine),
+            },
             _ => self.terminate_surplus(it, &live),
         }
     }
@@ -337,6 +341,13 @@ impl<'s> Planner<'s> {
                 _ => self.replace_lost_state(it, machine, loss),
             };
         }
+        if let Some(operation) = operation.filter(|operation| self.is_corrected(it, operation, machine)) {
+            if it.is_manager() {
+                self.may_repair(it)?;
+            }
+            self.update.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
+            return self.mark_and_terminate(it, machine, "its boot fails, and its configuration has changed");
+        }
         if operation.is_some_and(|operation| operation.rebooted) {
             // After a stop and a start, the time counts from the start.
             let since = input.reconcile_state.operation_for(address, input.now);
@@ -374,6 +385,15 @@ impl<'s> Planner<'s> {
             }
             None => self.reboot(it, machine, has_reported),
         }
+    }
+
+    /// True if the new machine of a host fails to boot, and a later revision has changed it. It need not wait for its timeout.
+    fn is_corrected(&self, it: &MemberContext<'s>, operation: &Operation, machine: &Machine) -> bool {
+        matches!(self.input.inventory.problems.get(&machine.id), Some(HostProblem::BootFailed(_)))
+            && operation.generation == machine.marks.generation
+            && operation.revision != self.input.spec.revision
+            && self.is_outdated(it)
+            && self.stopped_update(it.group).is_none()
     }
 
     /// Replaces a machine on which Docker fails at every start. The image may be the reason as well as the Swarm state. So a failed update is taken

@@ -9,11 +9,11 @@ use std::sync::Arc;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Amount, Approval, Attachment, Availability, Batch, BootFinding, BootId, Claim, ClusterState,
-    ClusterUid, ContentHash, ControllerIdentity, Epoch, Failures, Generation, GroupSpec, Inventory, LeaseHolder,
-    LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec, NewNodeReason,
-    Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind, OwnershipTags, Plan, Policy, Reachability,
-    RevisionId, Role, ServiceMember, ServiceReport, ServiceScripts, ServiceSpec, ServiceStage, SnapshotPolicy, Spec,
-    StoppedUpdate, SwarmView, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
+    ClusterUid, ContentHash, ControllerIdentity, Epoch, Failures, Generation, GroupSpec, HostProblem, Inventory,
+    LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec,
+    NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind, OwnershipTags, Plan, Policy,
+    Reachability, RevisionId, Role, ServiceMember, ServiceReport, ServiceScripts, ServiceSpec, ServiceStage,
+    SnapshotPolicy, Spec, StoppedUpdate, SwarmView, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -313,6 +313,19 @@ impl TestCluster {
                 if machine.state == MachineState::Terminated {
                     machine.ip = None;
                 }
+            }
+            "host" => {
+                let at = address(1);
+                let machine = self.machine(&at);
+                machine.state = MachineState::Unknown;
+                let problem = HostProblem::Unreachable { why: "timeout".to_owned(), has_power: has("power") };
+                let id = machine.id.clone();
+                self.inventory.problems.insert(id, problem);
+                self.volume(&at).state = VolumeState::Unknown;
+            }
+            "boot-fails" => {
+                let id = self.machine(&address(1)).id.clone();
+                self.inventory.problems.insert(id, HostProblem::BootFailed("setup".to_owned()));
             }
             "ip" => {
                 let at = address(1);

@@ -87,6 +87,7 @@ impl Connection {
             ending: self.interrupted(instances.values()).await,
             snapshots: volumes.iter().filter_map(last_snapshot).collect(),
             load_balancers: reading.join_all().await.into_iter().collect(),
+            problems: [].into(),
             details: details(instances.values(), &volumes),
             at,
         })

@@ -86,6 +86,7 @@ fn inventory(
         ending: BTreeSet::new(),
         load_balancers: [].into(),
         snapshots: std::collections::BTreeMap::new(),
+        problems: [].into(),
         details: details.collect(),
         at,
     }

@@ -124,6 +124,7 @@ impl SimCloud {
             ending: BTreeSet::new(),
             load_balancers: BTreeMap::new(),
             snapshots: self.last_snapshots(uid, at),
+            problems: BTreeMap::new(),
             details: self.details(uid, at),
             at,
         })

@@ -1,0 +1,63 @@
+//! Hosts that do not answer. Kit did not create them and cannot replace them; it can only run their power command.
+
+use kit_model::{Action, Condition, Machine, OperationKind};
+
+use super::{MemberContext, Planner, StepResult};
+
+impl<'s> Planner<'s> {
+    /// Runs the power command of a host after its node was down for the grace period. `why` is the error of the connection.
+    pub(super) fn restart_host(
+        &mut self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+        why: &str,
+        has_power: bool,
+    ) -> StepResult {
+        let (input, address) = (self.input, &it.address);
+        let waits = |is_restarted, left_ms| Condition::HostRestarts { why: why.to_owned(), is_restarted, left_ms };
+        let stays = |because: &str| Condition::HostUnreachable { why: why.to_owned(), because: because.to_owned() };
+        if let Some(operation) = self.update.state().operation(address) {
+            let open_ms = input.reconcile_state.operation_for(address, input.now);
+            let limit_ms = if operation.rebooted { input.policy.host_boot_ms } else { input.policy.join_ms };
+            let failure = input.reconcile_state.failed_reboot(address).filter(|_| operation.rebooted);
+            if open_ms < limit_ms && failure.is_none() {
+                return Err(if operation.rebooted {
+                    waits(true, limit_ms - open_ms)
+                } else {
+                    stays("Kit continues its work on the host when it answers")
+                });
+            }
+            // Other members must not wait for it. A drained node keeps its operation, which restores its availability.
+            if operation.availability.is_some() {
+                return Err(stays("restart it, or remove it from the file"));
+            }
+            if operation.rebooted {
+                self.update.fail(address, failure.unwrap_or("no answer after a restart"));
+            }
+            self.end(address);
+        }
+        let down_ms = input.reconcile_state.unreachable_for(address, input.now);
+        if down_ms >= it.group.grace_ms && !it.observed.has_only_down_nodes() {
+            return Err(stays("the Swarm does not report its node as down, so check its SSH server"));
+        }
+        if !has_power {
+            return Err(stays("Kit cannot create a host: restart it, or replace it in the file"));
+        }
+        if let Err(Condition::PausedAfterFailures { failures, last }) = self.check_failures(address) {
+            return Err(stays(&format!("{failures} restarts failed ({last}): repair it, or replace it in the file")));
+        }
+        if down_ms < it.group.grace_ms {
+            return Err(waits(false, it.group.grace_ms - down_ms));
+        }
+        let may_restart =
+            input.check_election().and_then(|()| self.check_mass_failure(it)).and_then(|()| self.may_stop(it));
+        may_restart.inspect_err(|_| self.wait(Some(address), waits(false, 0)))?;
+        let revision = self.repair_revision(it.group, address, None);
+        self.start(address, OperationKind::Repair, revision, it.reserved())?;
+        let action = Action::RebootMachine { machine: machine.id.clone() };
+        let sent = self.send(address, action, format!("host does not answer for {} s", down_ms / 1000));
+        sent.inspect_err(|_| self.update.cancel(address))?;
+        self.update.operation(address)?.rebooted = true;
+        Ok(())
+    }
+}

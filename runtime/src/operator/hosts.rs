@@ -1,0 +1,200 @@
+//! Operations on hosts that Kit did not create. Other providers have nothing to do for them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kit_model::{Action, Address, ClusterUid, Condition, HostProblem, Inventory, Outcome, ProviderError, Spec, Step};
+use kit_planner::{Resume, RetryTracker, majority};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::changes::{ChangeKind, PlannedChange};
+use super::expired::Recovery;
+use super::{Operator, Progress};
+use crate::error::OperatorError;
+use crate::{codes, has_hosts};
+
+/// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20 s.
+const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Returns the failed boot of a member's host as a condition.
+pub(super) fn boot_failure(inventory: &Inventory, address: &Address) -> Option<Condition> {
+    match problem_of(inventory, address)? {
+        HostProblem::BootFailed(why) => Some(Condition::BootFailed { why: why.clone() }),
+        HostProblem::Unreachable { .. } | HostProblem::DockerDown => None,
+    }
+}
+
+/// Describes the problem of a member's host.
+pub(super) fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> {
+    Some(match problem_of(inventory, address)? {
+        HostProblem::Unreachable { why, .. } => format!("host does not answer ({why})"),
+        HostProblem::DockerDown => "Docker does not answer".to_owned(),
+        HostProblem::BootFailed(_) => boot_failure(inventory, address)?.to_string(),
+    })
+}
+
+fn problem_of<'i>(inventory: &'i Inventory, address: &Address) -> Option<&'i HostProblem> {
+    // Saves a search in clusters with thousands of machines.
+    inventory.problems.first_key_value()?;
+    inventory.machines_of(address).find_map(|machine| inventory.problems.get(&machine.id))
+}
+
+fn refused(error: ProviderError) -> OperatorError {
+    OperatorError::new(codes::HOST_REFUSED, error.message)
+}
+
+impl Operator {
+    /// Checks the new hosts of `spec`, and describes in `changes` what happens to them.
+    pub(super) async fn plan_hosts(&self, spec: &Spec, changes: &mut Vec<PlannedChange>) -> Result<(), OperatorError> {
+        for (address, host) in self.backend.provider().check_hosts(spec).await.map_err(refused)? {
+            let change = if host.is_adopted { ChangeKind::Adopt } else { ChangeKind::Create };
+            changes.retain(|planned| planned.address != address);
+            let at = changes.partition_point(|planned| planned.address < address);
+            changes.insert(at, PlannedChange { address, change, why: host.what, under_way: false });
+        }
+        Ok(())
+    }
+
+    /// Installs Kit on the new hosts of `spec`.
+    pub(super) async fn prepare_hosts(&self, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
+        let prepared = self.backend.provider().prepare_hosts(spec, &|line| progress.step(line)).await;
+        let help = "correct this, and run the same command again to continue";
+        for address in prepared.map_err(|error| refused(error).with_help(help))? {
+            // The plan said that it joins as a new node. Without a leader, `kitc status` asks for this approval later.
+            let approval =
+                Resume { address: Some(address.clone()), replace_volumes: vec![address], ..Resume::default() };
+            let _ = self.resume(None, &approval).await;
+        }
+        Ok(())
+    }
+
+    /// Removes Kit from hosts that have left the cluster. The cluster must be up to date with `spec`.
+    ///
+    /// # Errors
+    /// If a host refuses.
+    pub async fn prune_hosts(&self, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
+        self.backend.provider().prune_hosts(spec, &|line| progress.step(line)).await.map_err(refused)
+    }
+
+    /// Restarts the hosts of managers that hang, and waits until a majority answers. If too few can, the manager in `recovery` starts the Swarm
+    /// again: then returns the other managers, which must join as new nodes.
+    ///
+    /// Controllers never do this. Without a quorum they cannot tell a lost majority from their own isolation.
+    pub(super) async fn recover_hosts(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        inventory: &Inventory,
+        recovery: &Recovery,
+        progress: &dyn Progress,
+    ) -> Result<Option<Vec<Address>>, OperatorError> {
+        let managers = spec.leader_group().map(|group| group.members.as_slice()).unwrap_or_default();
+        let answering = |inventory: &Inventory| -> Vec<&Address> {
+            let has_state = |address: &&Address| inventory.volume_of(address).is_some_and(|volume| volume.formed);
+            let is_lost =
+                |address: &&Address| matches!(problem_of(inventory, address), Some(HostProblem::Unreachable { .. }));
+            managers.iter().filter(|address| has_state(address) && !is_lost(address)).collect()
+        };
+        let voters = managers.iter().filter(|it| inventory.volume_of(it).is_some_and(|volume| volume.formed)).count();
+        let needed = majority(u32::try_from(voters).unwrap_or(u32::MAX)) as usize;
+        let mut left = answering(inventory);
+        if !has_hosts(&spec.provider.kind) {
+            return Ok(None);
+        }
+        self.check_recovery_is_needed(spec, &left, recovery).await?;
+        if inventory.problems.is_empty() {
+            return Ok(None);
+        }
+        if left.len() >= needed || recovery.force_new_cluster.is_none() {
+            let restarted = self.restart_hosts(uid, managers, inventory, progress).await;
+            let deadline = Instant::now() + Duration::from_millis(self.backend.policy().host_boot_ms);
+            while left.len() < needed && left.len() + restarted >= needed && Instant::now() < deadline {
+                progress.waits_for(&format!("the hosts of {needed} managers to answer; {} do", left.len()));
+                sleep(self.backend.looks_every()).await;
+                left = answering(&self.list(uid, Some(spec)).await?);
+            }
+        }
+        if left.len() >= needed {
+            return Ok(None);
+        }
+        let mut logs = BTreeMap::new();
+        for member in &left {
+            logs.extend(self.state_of(spec, member, recovery).await.ok().and_then(|it| Some((*member, it.committed?))));
+        }
+        let newest = logs.iter().max_by_key(|(_, committed)| **committed);
+        let is_newest = |member: &&Address| logs.get(member).is_some_and(|own| Some(own) == newest.map(|it| it.1));
+        let Some(member) = recovery.force_new_cluster.as_ref().filter(is_newest) else {
+            let problems = managers.iter().filter_map(|it| Some(format!("{it}: {}", host_problem(inventory, it)?)));
+            let why = format!("{} of {voters} managers answer, and the Swarm needs {needed}", left.len());
+            let or_else = newest.map(|(member, _)| {
+                format!(
+                    ". If they are lost, `kitc recover --force-new-cluster {member}` starts the Swarm again from the newest state that \
+                     is left; its last changes may be missing"
+                )
+            });
+            let help =
+                format!("turn the other hosts on; the Swarm then recovers by itself{}", or_else.unwrap_or_default());
+            return Err(OperatorError::new(codes::MANAGERS_LOST, why).with_causes(problems.collect()).with_help(help));
+        };
+        let others: Vec<Address> = managers.iter().filter(|other| *other != member).cloned().collect();
+        self.backend.fence(&others).await.map_err(|why| OperatorError::new(codes::MANAGERS_LOST, why))?;
+        self.force_new_cluster(spec, member, recovery, progress).await?;
+        let begun = Instant::now();
+        while self.reach_for(Some(spec)).await.is_err() && begun.elapsed() < self.patience() {
+            sleep(self.backend.looks_every()).await;
+        }
+        Ok(Some(others))
+    }
+
+    /// Checks that the fault is not in the way from this computer to the managers. A restart would then stop a working Swarm.
+    async fn check_recovery_is_needed(
+        &self,
+        spec: &Spec,
+        answering: &[&Address],
+        recovery: &Recovery,
+    ) -> Result<(), OperatorError> {
+        let leads = async |member| {
+            let state = timeout(LEADER_TIMEOUT, self.state_of(spec, member, recovery)).await;
+            matches!(state, Ok(Ok(state)) if state.has_leader).then_some(member)
+        };
+        let led = join_all(answering.iter().map(|member| leads(*member)));
+        let (led, lost) = tokio::join!(led, self.backend.check_lost_managers());
+        let why = match (lost, led.into_iter().flatten().next()) {
+            (Err(why), _) => why,
+            (Ok(()), Some(member)) => {
+                format!("the Swarm of {member} has a leader, but this computer cannot reach its Docker")
+            }
+            (Ok(()), None) => return Ok(()),
+        };
+        let help =
+            "nothing was restarted; you need a login to each running manager, and its sshd must allow forwarding";
+        Err(OperatorError::new(codes::MANAGERS_RUN, why).with_help(help))
+    }
+
+    /// Reboots managers whose Docker hangs, and runs the power command of those that do not answer. Returns the number of the latter.
+    async fn restart_hosts(
+        &self,
+        uid: &ClusterUid,
+        managers: &[Address],
+        inventory: &Inventory,
+        progress: &dyn Progress,
+    ) -> usize {
+        let mut powered = 0;
+        let mut machines = Vec::from_iter(inventory.machines.iter().filter(|it| managers.contains(&it.marks.address)));
+        // A manager must run the power commands before it reboots.
+        machines.sort_by_key(|machine| !inventory.is_unreachable(&machine.id));
+        for machine in machines {
+            let (why, is_powered) = match inventory.problems.get(&machine.id) {
+                Some(HostProblem::Unreachable { has_power: true, .. }) => ("host does not answer", true),
+                Some(HostProblem::DockerDown) => ("Docker does not answer", false),
+                _ => continue,
+            };
+            let action = Action::RebootMachine { machine: machine.id.clone() };
+            let step = Step { address: machine.marks.address.clone(), action, why: why.to_owned() };
+            let outcome = self.send(uid, &step, &mut RetryTracker::default(), progress).await;
+            powered += usize::from(is_powered && outcome == Some(Outcome::Done));
+        }
+        powered
+    }
+}

@@ -1,0 +1,32 @@
+# Prints facts about this host as lines of `fact NAME VALUE`. Changes nothing. Arguments: the user of the login, and its $SSH_CONNECTION.
+PATH=$PATH:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+unset DOCKER_HOST DOCKER_CONTEXT
+fact() { while IFS= read -r line; do printf 'fact %s %s\n' "$1" "$line"; done; }
+ask() { timeout 25 docker --host unix:///var/run/docker.sock "$@" 2>/dev/null; }
+
+echo "$1" | fact user
+echo "${2##* }" | fact port
+uname -m | fact arch
+ip -o address | awk '{ sub("/.*", "", $4); print $4 }' | fact ip
+ip -o route get "${peer-}" 2>/dev/null | sed -n 's/.* src \([^ ]*\).*/\1/p' | fact source
+# AllowTcpForwarding also applies to unix sockets (OpenSSH 9.2).
+sshd -T -C "user=$1,host=${2%% *},addr=${2%% *}" 2>/dev/null |
+  grep -E '^(disableforwarding yes|allow(tcp|streamlocal)forwarding (no|remote))$' | fact no-forwarding
+for program in apt-get docker dockerd ssh; do
+  command -v $program >/dev/null && echo $program
+done | fact program
+for file in /run/systemd/system /var/lib/kit/boot.json /var/lib/docker/swarm/certificates/swarm-node.crt; do
+  test -e $file && echo $file
+done | fact file
+{ cat /var/lib/kit/host.json && echo; } 2>/dev/null | fact record
+sha256sum /usr/local/bin/kitc 2>/dev/null | cut -c1-64 | fact kitc
+systemctl show -p LoadState docker.service 2>/dev/null | fact unit
+# A request to the socket would start a stopped Docker.
+if systemctl is-active --quiet docker.service; then
+  tr '\0' '\n' <"/proc/$(systemctl show -p MainPID --value docker.service)/cmdline" | fact argument
+  ask info --format '{{json .}}' | fact info
+  root=$(ask info --format '{{.DockerRootDir}}')
+  test "$root" -ef /var/lib/docker || echo "$root" | fact elsewhere
+  nodes=$(ask node ls -q) && ask node inspect --format '{{json .}}' $nodes | fact node
+fi
+echo done | fact end

@@ -1,0 +1,39 @@
+//! Provider for hosts that Kit did not create, and reaches over SSH (`std/ssh`).
+//!
+//! The planner's terms map to a host like this:
+//!
+//! | planner | host |
+//! | --- | --- |
+//! | volume | Docker's data directory |
+//! | create machine | write a boot document and run `kitc boot`; a node of the Swarm is adopted without a restart |
+//! | terminate machine | stop Docker and Kit; all data stays |
+//! | reboot machine | `systemctl reboot`, or the power command if the host does not answer |
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `inspect.rs`, `preflight.rs` | state of a host before Kit is on it, and whether it can join |
+//! | `enroll.rs` | the operator installs Kit on hosts, and removes it |
+//! | `host_list.rs` | hosts of a cluster with their public keys |
+//! | `protocol.rs`, `connection.rs` | requests to a host, over `ssh` |
+//! | `agent.rs`, `authorized_keys.rs` | `kitc host`, which executes them |
+//! | `provider.rs`, `backend.rs` | access of controllers and of operators |
+
+mod agent;
+mod authorized_keys;
+mod backend;
+mod connection;
+mod enroll;
+mod host_list;
+mod inspect;
+mod preflight;
+mod protocol;
+mod provider;
+
+pub use agent::serve_host;
+pub use backend::release_hosts;
+pub(crate) use backend::{KEPT, SshBackend};
+pub use inspect::{FoundNode, FoundSwarm, inspect_swarm};
+pub(crate) use provider::SshProvider;
+
+/// The provider's type in a graph.
+pub(crate) const PROVIDER: &str = "ssh.Provider";

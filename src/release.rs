@@ -1,0 +1,65 @@
+//! `kitc release`: removes Kit from the hosts of a cluster, and leaves their Swarm running.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_lang::Code;
+
+use crate::cluster::{Place, block_on};
+use crate::committed::Keep;
+use crate::compile::Input;
+use crate::confirm;
+use crate::console::Console;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::printable::printable_line;
+use crate::progress::ProgressLine;
+
+/// Remove Kit from the hosts of a cluster; the Swarm keeps running
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Takes back `kitc import swarm`, also an interrupted one, or `kitc apply` on hosts of std/ssh. Removes
+Kit's services, keys, labels and revisions. Docker, the Swarm and its services are not touched, and
+nothing repairs them any more. `kitc apply FILE` adopts them again.")]
+pub(crate) struct Release {
+    #[command(flatten)]
+    input: Input,
+
+    #[command(flatten)]
+    place: Place,
+
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Release {
+    /// Shows the hosts, prompts and removes Kit from them.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let graph = self.input.served(&self.place, &Keep::default(), console)?.graph;
+        let (name, provider) = (printable_line(&graph.cluster.name), &graph.cluster.provider.kind);
+        if !kit_runtime::has_hosts(provider) {
+            let why = format!("only hosts of std/ssh can be released, and cluster {name} uses {provider}");
+            return Err(Failure::new(Code(kit_runtime::codes::PROVIDER_NOT_SERVED), why)
+                .with_help("`kitc pause` stops all changes and repairs"));
+        }
+        let shown = ProgressLine::new();
+        let confirm = |hosts: &[(kit_model::Address, std::net::IpAddr)], silent: &[String]| {
+            shown.finish();
+            writeln!(console.out(), "Release cluster {name}: remove Kit and its revisions; Docker and the Swarm stay")?;
+            for (address, ip) in hosts {
+                writeln!(console.out(), "  - {:<16} {ip}", printable_line(address.as_str()))?;
+            }
+            for why in silent {
+                writeln!(console.out(), "  ! {}; Kit stays there until you release again", printable_line(why))?;
+            }
+            confirm::confirm(console, "Remove Kit from these hosts?", self.yes)?;
+            console.flush()
+        };
+        let released = block_on(kit_runtime::release_hosts(&graph, self.place.clusters(), confirm, &shown));
+        shown.finish();
+        released?;
+        writeln!(console.out(), "cluster {name} is released; the program /usr/local/bin/kitc stays on its hosts")?;
+        Ok(Exit::Fine)
+    }
+}
