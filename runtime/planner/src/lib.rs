@@ -36,7 +36,7 @@ pub use operator::{
     ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster, is_formed, outage,
     plan_teardown, recover, restart, update_resources,
 };
-pub use plan::{membership, memberships, plan, service_reports};
+pub use plan::{has_labels_of, membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use reconcile_state::ReconcileState;
 pub use reconciler::{ControllerRole, GroupStatus, MemberStatus, Reconciler, Status};

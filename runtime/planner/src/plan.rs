@@ -41,6 +41,7 @@ use crate::reconcile_state::{Absence, ReconcileState};
 use crate::specs::Specs;
 use crate::state_update::{MAX_FAILED_SLOTS, StateUpdate};
 
+pub use member::has_labels_of;
 pub use service::{membership, memberships, service_reports};
 
 /// Number of operations that only managers may use, so that workers never delay the repair of a manager.

@@ -6,6 +6,7 @@ use kit_model::{
     Address, ClusterState, Inventory, Machine, MachineState, Node, NodeState, Reachability, Role, ServiceReport, Spec,
     SwarmView, Volume,
 };
+use kit_planner::has_labels_of;
 
 use super::hosts::host_problem;
 
@@ -82,6 +83,8 @@ pub(super) fn drift(
                 add(Some(address), kind, why);
             } else if head.is_some_and(|head| head.intent(address).is_some()) {
                 add(Some(address), DriftKind::Stabilizing, "stabilizing".to_owned());
+            } else if !seen.nodes.get(address).into_iter().flatten().all(|node| has_labels_of(group, node)) {
+                add(Some(address), DriftKind::Stabilizing, "labels are outdated".to_owned());
             }
         }
     }

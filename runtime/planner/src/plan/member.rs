@@ -690,6 +690,14 @@ pub(super) fn has_wanted_settings(group: &GroupSpec, address: &Address, node: &N
     wanted_labels(group, address, node).is_none() && wanted_availability(group, node).is_none()
 }
 
+/// True if a node has the labels of its group, and none that the group no longer has.
+#[must_use]
+pub fn has_labels_of(group: &GroupSpec, node: &Node) -> bool {
+    let mut own = node.labels.get(OWN_LABELS).into_iter().flat_map(|names| names.split(','));
+    own.all(|name| group.labels.contains_key(name) || !node.labels.contains_key(name))
+        && group.labels.iter().all(|(name, value)| node.labels.get(name) == Some(value))
+}
+
 /// Returns the labels of a node if they must change: those of its group, and for a manager the record of its member.
 fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BTreeMap<String, String>> {
     // Set before the node is drained, and removed after it accepts tasks again.
