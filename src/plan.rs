@@ -234,14 +234,20 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
     let not_given = value.not_given.as_ref().map_or_else(String::new, |name| {
         format!(" (parameter {} was given before and is not now)", printable_line(name))
     });
-    if let (Some(Value::Script(before)), Some(Value::Script(after))) = (&value.before, &value.after)
-        && before.variables == after.variables
-    {
-        let diff = TextDiff::from_lines(&before.text, &after.text);
+    let scripts = match (&value.before, &value.after) {
+        (Some(Value::Script(before)), Some(Value::Script(after))) if before.variables == after.variables => {
+            Some((&*before.text, &*after.text))
+        }
+        (Some(Value::Script(before)), None) => Some((&*before.text, "")),
+        (None, Some(Value::Script(after))) if after.variables.is_empty() => Some(("", &*after.text)),
+        _ => None,
+    };
+    if let Some((before, after)) = scripts {
+        let diff = TextDiff::from_lines(before, after);
         let changes = diff.iter_all_changes().filter(|change| change.tag() != ChangeTag::Equal);
         let lines =
             changes.map(|change| format!("\n      {} {}", change.tag(), printable_line(change.value().trim_end())));
-        return format!("{address}:{}", lines.collect::<String>());
+        return format!("{address}:{not_given}{}", lines.collect::<String>());
     }
     format!("{address:<16} {} -> {}{not_given}", json(&value.before), json(&value.after))
 }

@@ -54,8 +54,8 @@ impl Swarm {
     /// Writes the file, and continues as `kitc apply FILE`.
     pub(super) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let shown = files::shown(&self.file);
+        let file = shlex::try_quote(&shown).unwrap_or_default();
         if self.file.exists() {
-            let file = shlex::try_quote(&shown).unwrap_or_default();
             let help = format!("choose another name, or continue with `kitc apply {file}`");
             return Err(crate::init::exists(&self.file).with_help(help));
         }
@@ -76,7 +76,12 @@ impl Swarm {
         for node in swarm.nodes.iter().filter(|node| !is_listed(node)) {
             writeln!(console.out(), "left out: {}, which is not ready", printable_line(&node.hostname))?;
         }
-        Apply::of_file(self.file, self.yes).run(console)
+        Apply::of_file(self.file, self.yes).run(console).map_err(|failure| match failure {
+            Failure::Coded(failure) if failure.code == Code(kit_runtime::codes::NOT_CONFIRMED) => {
+                Failure::Coded(failure.with_help(format!("edit the file if you like; `kitc apply {file}` continues")))
+            }
+            other => other,
+        })
     }
 }
 
@@ -155,7 +160,7 @@ fn overlay_pool(swarm: &FoundSwarm) -> String {
     let has_host = |pool: &&IpNet| swarm.nodes.iter().filter_map(|node| node.ip).any(|ip| pool.contains(&ip));
     match (swarm.overlay_pools.iter().find(has_host), &swarm.overlay_pools[..]) {
         (Some(pool), _) => {
-            format!("# Overlay networks use {pool}, as the hosts do. Give each one a subnet without hosts.\n")
+            format!("# Overlay networks use {pool}, as the hosts do. Create each with a `--subnet` that has no host.\n")
         }
         (None, [pool]) if *pool != DOCKER_POOL && pool.prefix_len() <= 23 => format!("overlay_pool = {pool}\n"),
         (None, _) => String::new(),

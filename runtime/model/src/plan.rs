@@ -450,7 +450,7 @@ impl fmt::Display for Condition {
             Self::StateUnknown { machine } => write!(f, "the provider does not report the state of machine {machine}"),
             Self::MachinePending { .. } => write!(f, "machine is starting"),
             Self::MachineStopping { .. } => write!(f, "machine is stopping"),
-            Self::ShuttingDown { .. } => write!(f, "the former machine is terminating; then a new one is created"),
+            Self::ShuttingDown { .. } => write!(f, "the former machine is terminating"),
             Self::VolumeCreating => write!(f, "volume is being created"),
             Self::VolumeBusy { volume, machine } => {
                 write!(f, "volume {volume} is being attached to or detached from machine {machine}")

@@ -89,7 +89,8 @@ impl fmt::Display for QuorumForecast {
             () if during < needed => "lost during the update",
             () => "safe",
         };
-        write!(f, "Quorum: {verdict} ({now} managers now, {during} during the update, {after} after)")?;
+        let plural = if *now == 1 { "" } else { "s" };
+        write!(f, "Quorum: {verdict} ({now} manager{plural} now, {during} during the update, {after} after)")?;
         if *after < 3 { write!(f, ". Afterwards no failure is tolerated") } else { Ok(()) }
     }
 }

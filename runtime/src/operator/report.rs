@@ -231,6 +231,8 @@ impl Operator {
         let mut conditions = conditions_of(view);
         if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
             add_ip_conflicts(&mut conditions, spec, inventory);
+        }
+        if let Ok(inventory) = &view.inventory {
             add_host_problems(&mut conditions, inventory, view.leader.is_some());
         }
         let found = spec
