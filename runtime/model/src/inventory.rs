@@ -65,7 +65,7 @@ pub enum HostProblem {
     Unreachable {
         /// Error of the connection.
         why: String,
-        /// True if it has a power command, so that [`crate::Action::RebootMachine`] works.
+        /// True if it has a power command that may help, so that [`crate::Action::RebootMachine`] works.
         has_power: bool,
     },
     /// Its last boot failed, with this error.

@@ -23,6 +23,9 @@ use crate::boot::HOST_RECORD;
 use crate::clock::{Clock as _, SystemClock};
 use crate::ssh_tunnel::{SshLogin, held};
 
+/// Errors of OpenSSH for a server that runs.
+const REFUSED_LOGIN: [&str; 2] = ["Host key verification failed", "Permission denied ("];
+
 /// Answers of hosts by IP address. `None` for a host that is not enrolled.
 pub(super) type Reports = BTreeMap<IpAddr, Result<Option<Report>, String>>;
 
@@ -326,9 +329,13 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
         if !is_wanted {
             continue;
         }
-        let why = match reports.get(ip) {
-            Some(Err(why)) => why.clone(),
-            _ => "Kit is not installed on it".to_owned(),
+        // A restart does not help a host that refuses the login, and would interrupt its setup.
+        let (why, is_silent) = match reports.get(ip) {
+            Some(Err(why)) if REFUSED_LOGIN.iter().any(|it| why.contains(it)) => {
+                (format!("{}; after a new installation, run `kitc apply`", why.trim_end_matches('.')), false)
+            }
+            Some(Err(why)) => (why.clone(), true),
+            _ => ("Kit is not installed on it; run `kitc apply`".to_owned(), false),
         };
         let id = unreachable_machine(*ip);
         let marks = tags(&list.uid, host, Generation(0), &Token::new(""), ContentHash::new(""));
@@ -340,7 +347,7 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
             formed,
         });
         inventory.machines.push(Machine { id: id.clone(), marks, state: MachineState::Unknown, ip: Some(*ip) });
-        inventory.problems.insert(id, HostProblem::Unreachable { why, has_power: host.power.is_some() });
+        inventory.problems.insert(id, HostProblem::Unreachable { why, has_power: is_silent && host.power.is_some() });
     }
     inventory.machines.sort_by(|one, other| one.id.cmp(&other.id));
     inventory.volumes.sort_by(|one, other| one.id.cmp(&other.id));
@@ -499,6 +506,14 @@ mod tests {
         assert!(inventory.complete);
         assert_eq!(states(&inventory)[1], ("workers.w1", MachineState::Unknown));
         assert!(inventory.is_unreachable(&inventory.machines[1].id));
+    }
+
+    #[test]
+    fn host_that_refuses_the_login_is_not_restarted() {
+        let refused = Err("Host key verification failed.".to_owned());
+        let problems = listed([running("managers.m1", true), Err("timeout".to_owned()), refused]).problems;
+        let has_power = problems.values().map(|it| matches!(it, HostProblem::Unreachable { has_power: true, .. }));
+        assert_eq!(Vec::from_iter(has_power), [true, false]);
     }
 
     #[test]
