@@ -6,6 +6,7 @@ mod cluster;
 use std::path::PathBuf;
 
 use cluster::{TestCluster, render};
+use kit_model::Action;
 
 #[test]
 fn scenarios_match_the_plans() {
@@ -29,6 +30,15 @@ fn scenarios_match_the_plans() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+#[test]
+fn label_that_the_file_no_longer_has_is_removed() {
+    let mut cluster = TestCluster::new();
+    cluster.apply("healthy managers.m1 managers.m2 managers.m3");
+    cluster.apply("node managers.m2 labelled");
+    let Action::SetLabels { labels, .. } = &cluster.plan().steps[0].action else { panic!("expected new labels") };
+    assert_eq!(Vec::from_iter(labels.keys()), ["by-hand", "kit.member"]);
 }
 
 /// Returns the text with the current plans.

@@ -673,7 +673,8 @@ fn change_node(node: &mut Node, word: &str) {
         "unrecorded" => drop(node.labels.remove(MEMBER_LABEL)),
         "drained" => node.availability = Availability::Drain,
         "labelled" => {
-            node.labels.extend([("kit.labels".to_owned(), "disk".to_owned()), ("disk".to_owned(), "ssd".to_owned())])
+            let labels = [("kit.labels", "disk"), ("disk", "ssd"), ("by-hand", "yes")];
+            node.labels.extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
         }
         "marked" => drop(node.labels.insert("kit.no-tasks".to_owned(), "true".to_owned())),
         "busy" => node.running_tasks = 3,
