@@ -32,12 +32,22 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 return Diagnostic::error(codes::MISPLACED, span(at, before.len()), message)
                     .with_help("move the declaration out of the braces");
             }
+            // `True` was read as the name of a type.
+            if *expected == Expected::Block && matches!(word, "True" | "False" | "None") {
+                let (at, constant) = (span(before.len() - word.len(), before.len()), word.to_lowercase());
+                return Diagnostic::error(codes::EXPECTED_VALUE, at, format!("expected a value, found `{word}`"))
+                    .with_help(format!("use `{constant}`"))
+                    .with_fix(at, constant, true);
+            }
             let (code, what) = expectation(*expected);
             let diagnostic = new(code, format!("expected {what}, found {}", found(text, start, end)));
             if let Some((code, advice)) = hint_after_word(text, start) {
                 return Diagnostic { code, ..diagnostic.with_help(advice) };
             }
             match expected {
+                Expected::Equals if own == "{" => {
+                    diagnostic.with_help("add `=` before `{`").with_fix(span(start, start), "= ", true)
+                }
                 Expected::Value | Expected::Equals => with_hint(diagnostic, text, start, end, span),
                 Expected::Comma if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
                 Expected::Comma => {
@@ -54,9 +64,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 Expected::Annotation if text[start..].starts_with("->") => {
                     diagnostic.with_help("use `fn name(…): type = value`")
                 }
-                Expected::Role if before.ends_with(':') => {
-                    diagnostic.with_help("names of roles begin with an upper-case letter")
-                }
+                Expected::Block if own == "." => diagnostic.with_help("a resource has only its name, such as `net`"),
                 Expected::Role => diagnostic.with_help("use `group name: swarm.Worker { … }`"),
                 Expected::Message => diagnostic.with_help("`else \"…\"` is shown if the condition is false"),
                 _ => or_stray_character(diagnostic, own),
@@ -70,8 +78,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 Place::List => (codes::UNEXPECTED, "a value or a closing bracket"),
                 Place::AfterItem => (codes::EXPECTED_SEPARATOR, "a new line"),
                 Place::Interpolation => (codes::UNEXPECTED, "`}`"),
-                Place::Yaml if own == "-" => (codes::EXPECTED_VALUE, "a list in brackets"),
-                Place::Yaml => (codes::EXPECTED_VALUE, "a map in braces"),
+                Place::Yaml => (codes::EXPECTED_VALUE, "a value in brackets or braces"),
             };
             if own.starts_with([')', ']', '}']) {
                 let message = format!("{} closes no bracket", quoted(own));
@@ -90,8 +97,10 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 Place::AfterItem if own == "{" => {
                     diagnostic.with_help("names of types begin with an upper-case letter, such as `sim.Network { … }`")
                 }
-                Place::Yaml if own == "-" => diagnostic.with_help("use `[a, b]`, or `[{ name = value }]`"),
-                Place::Yaml => diagnostic.with_help("use `{ name = value }`"),
+                Place::AfterItem if let Some(value) = unquoted_value(text, start) => {
+                    diagnostic.with_help(format!("a string needs quotes: \"{value}\""))
+                }
+                Place::Yaml => diagnostic.with_help("a list is `name = [a, b]`, and a map is `name = { key = value }`"),
                 _ => with_hint(diagnostic, text, start, end, span),
             }
         }
@@ -201,6 +210,7 @@ const HINTS: &[(&str, Code, &str, Option<&str>)] = &[
     ("/", codes::FOREIGN_OPERATOR, "use `a.div(b)`", None),
     ("?", codes::FOREIGN_OPERATOR, "use `if condition then a else b`", None),
     ("..", codes::FOREIGN_OPERATOR, "use `1..=3`, which includes both ends", None),
+    ("${", codes::EXPECTED_VALUE, "outside of a string, use the name without `${` and `}`", None),
     ("'", codes::STRAY_CHARACTER, "strings have double quotes", None),
     ("//", codes::FOREIGN_OPERATOR, "comments begin with `#`", None),
     ("/*", codes::FOREIGN_OPERATOR, "comments begin with `#`", None),
@@ -219,16 +229,13 @@ const HINTS: &[(&str, Code, &str, Option<&str>)] = &[
 /// Hints for text that begins with the word before the error.
 const HINTS_AFTER_WORD: &[(&str, Code, &str)] = &[
     ("not ", codes::FOREIGN_OPERATOR, "use `!` for `not`"),
-    ("True", codes::EXPECTED_VALUE, "use `true`"),
-    ("False", codes::EXPECTED_VALUE, "use `false`"),
-    ("None", codes::EXPECTED_VALUE, "use `none`"),
     ("assert ", codes::FOREIGN_OPERATOR, "use `require condition else \"message\"`"),
     ("with ", codes::EXPECTED_PART, "use `with { name = value }`"),
     ("f\"", codes::UNEXPECTED, "remove `f`: each string can have `${name}`"),
     ("list(", codes::UNEXPECTED, "use `list<string>`"),
     ("set(", codes::UNEXPECTED, "use `list<string>`"),
     ("map(", codes::UNEXPECTED, "use `map<string>`"),
-    ("resource \"", codes::EXPECTED_PART, "use `resource name = aws.Network { … }`"),
+    ("resource \"", codes::EXPECTED_PART, "use `resource name = Type { … }`, with a type of your provider"),
     ("group \"", codes::EXPECTED_PART, "use `group name: swarm.Worker { … }`"),
     ("output \"", codes::EXPECTED_PART, "use `output name = value`"),
 ];
@@ -240,6 +247,16 @@ fn hint_after_word(text: &str, start: usize) -> Option<(Code, &'static str)> {
     let is_whole = |written: &str| text[word..].starts_with(written) && written.len() >= before.len() - word;
     let hint = HINTS_AFTER_WORD.iter().find(|(written, ..)| is_whole(written))?;
     Some((hint.1, hint.2))
+}
+
+/// The value of a field, if it is one word with `:` or `/` at `at`, such as `docker:27-dind`.
+fn unquoted_value(text: &str, at: usize) -> Option<&str> {
+    let is_part = |c: char| c.is_ascii_alphanumeric() || ".-_:/@".contains(c);
+    let start = text[..at].trim_end_matches(is_part).len();
+    let value = text[start..].split(|c| !is_part(c)).next()?;
+    let is_inside = start < at && at + 1 < start + value.len() && text[at..].starts_with([':', '/']);
+    let is_name = value.starts_with(|first: char| first.is_ascii_alphabetic()) && value.contains([':', '.', '-']);
+    (is_inside && is_name && text[..start].trim_end().ends_with('=')).then_some(value)
 }
 
 /// A number and its unit, such as `20 GiB`, as one literal, and the start of the number.

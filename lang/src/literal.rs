@@ -170,7 +170,11 @@ fn address(text: &str) -> Result<LiteralValue, LiteralProblem> {
     let length = prefix.parse::<u8>().ok().filter(|_| digits);
     let Some(network) = length.and_then(|length| IpNet::new(ip, length).ok()) else {
         let message = format!("`{text}`: the prefix length `/{prefix}` is not between /0 and /{longest}");
-        return Err(LiteralProblem::new(codes::BAD_ADDRESS, message));
+        let problem = LiteralProblem::new(codes::BAD_ADDRESS, message);
+        return Err(match prefix.parse().ok().and_then(|mask| ipnet::ip_mask_to_prefix(mask).ok()) {
+            Some(length) => problem.help(format!("use `{address}/{length}` for this netmask")),
+            None => problem,
+        });
     };
     let trunc = network.trunc();
     if trunc == network {

@@ -58,9 +58,13 @@ impl Parse {
         if self.errors.kept.is_empty() {
             return Vec::new();
         }
-        let text = self.syntax().text().to_string();
+        self.diagnostics_in(&self.syntax().to_string(), source)
+    }
+
+    /// The same errors, faster. `text` must be the text that was parsed.
+    pub fn diagnostics_in(&self, text: &str, source: SourceId) -> Vec<Diagnostic> {
         let mut all: Vec<Diagnostic> =
-            self.errors.kept.iter().map(|error| diagnostics::diagnostic(error, &text, source)).collect();
+            self.errors.kept.iter().map(|error| diagnostics::diagnostic(error, text, source)).collect();
         all.sort_by_key(|diagnostic| (diagnostic.span.start, diagnostic.span.end));
         all
     }
@@ -147,7 +151,7 @@ fn part(rule: Rule) -> Option<Part> {
         Rule::list => Part::Node(LIST_EXPR),
         Rule::paren => Part::Node(PAREN_EXPR),
         Rule::construct => Part::Node(CONSTRUCT_EXPR),
-        Rule::type_path => Part::Node(TYPE_PATH),
+        Rule::type_path | Rule::role_path => Part::Node(TYPE_PATH),
         Rule::args => Part::Suffix(CALL_EXPR, Some(ARG_LIST)),
         Rule::index => Part::Suffix(INDEX_EXPR, None),
         Rule::with_clause => Part::Suffix(WITH_EXPR, None),

@@ -3,10 +3,11 @@
 
 mod expressions;
 
-use rowan::{Checkpoint, GreenNode, GreenNodeBuilder};
+use rowan::GreenNode;
 
 use crate::diagnostic::MAX_DIAGNOSTICS;
 use crate::diagnostics::token_end;
+use crate::green_builder::{Checkpoint, GreenBuilder};
 use crate::literal;
 use crate::plain_token;
 use crate::precedence::Precedence;
@@ -125,7 +126,7 @@ pub(crate) struct TreeBuilder<'text> {
     text: &'text str,
     /// The text of the tokens. It differs only in comments.
     original: &'text str,
-    green: GreenNodeBuilder<'static>,
+    green: GreenBuilder,
     /// The end of the text that is in the tree.
     at: usize,
     frames: Vec<Frame>,
@@ -151,7 +152,7 @@ impl<'text> TreeBuilder<'text> {
         TreeBuilder {
             text,
             original,
-            green: GreenNodeBuilder::new(),
+            green: GreenBuilder::new(),
             at: 0,
             frames: Vec::new(),
             operators: Vec::new(),
@@ -585,7 +586,7 @@ impl<'text> TreeBuilder<'text> {
 
 /// The tree of a text that is refused as a whole: tokens without structure.
 pub(crate) fn unparsed(text: &str, problem: Problem, at: usize) -> (GreenNode, SyntaxErrors) {
-    let mut green = GreenNodeBuilder::new();
+    let mut green = GreenBuilder::new();
     green.start_node(SyntaxKind::FILE.into());
     green.start_node(SyntaxKind::ERROR.into());
     let mut start = 0;

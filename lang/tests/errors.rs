@@ -37,12 +37,6 @@ const CASES: &[(&str, &[&str])] = &[
         &["1:15 expected `:` and a role such as `swarm.Worker`, found `{` (use `group name: swarm.Worker { … }`)"],
     ),
     (
-        "group workers: swarm.worker { }",
-        &[
-            "1:16 expected `:` and a role such as `swarm.Worker`, found `swarm` (names of roles begin with an upper-case letter)",
-        ],
-    ),
-    (
         "group workers swarm.Worker { }",
         &["1:15 expected `:` and a role such as `swarm.Worker`, found `swarm` (use `group name: swarm.Worker { … }`)"],
     ),
@@ -134,7 +128,9 @@ const CASES: &[(&str, &[&str])] = &[
     ),
     (
         "resource \"aws_instance\" \"x\" {\n  ami = \"y\"\n}",
-        &["1:10 expected a name, found `\"aws_instance\"` (use `resource name = aws.Network { … }`)"],
+        &[
+            "1:10 expected a name, found `\"aws_instance\"` (use `resource name = Type { … }`, with a type of your provider)",
+        ],
     ),
     ("rescource a = sim.Network { }", &["1:1 expected a declaration, found `rescource` (did you mean `resource`?)"]),
     ("// comment", &["1:1 expected a declaration, found `/` (comments begin with `#`)"]),

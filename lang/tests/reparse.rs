@@ -1,6 +1,6 @@
 //! After a change in one place, `reparse` gives the same tree and errors as `parse` of the whole text.
 
-use kit_lang::{Change, SourceId, parse, reparse};
+use kit_lang::{Change, Parse, SourceId, SyntaxKind, parse, reparse};
 use proptest::prelude::*;
 
 const DECLARATIONS: &[&str] = &[
@@ -73,6 +73,50 @@ fn text() -> impl Strategy<Value = String> {
     })
 }
 
+const MEMBERS: &[&str] = &[
+    "  member a { ip = 10.0.0.1 }\n",
+    "  member b {\n    ip = 10.0.0.2\n    volume = { size = 20GiB }\n  }\n",
+    "  member \"c\" {\r\n    labels = {\r\n      rack = \"r${n}\"\r\n    }\r\n  }\r\n",
+    "  member d { ports = [1, (2 + 3)] } # a comment\n",
+    "  member e { a = 1 }, member f { b = f(2) }\n",
+    "  member g {\n    setup = sh\"\"\"\n  }\n\"\"\"\n  }\n",
+];
+
+/// A group without errors, after a comment that is long enough that only a part is parsed again.
+fn group() -> impl Strategy<Value = String> {
+    proptest::collection::vec(proptest::sample::select(MEMBERS), 1..4).prop_map(|members| {
+        format!("#{}\ngroup g: plain.Node {{\n{}}}\nlet a = 1\n", "-".repeat(COMMENT), members.concat())
+    })
+}
+
+const COMMENT: usize = 4096;
+
+/// Position, number of removed bytes, and inserted text.
+type Edit = (prop::sample::Index, usize, &'static str);
+
+fn edits() -> impl Strategy<Value = Vec<Edit>> {
+    let length = prop_oneof![Just(0), 0..8_usize];
+    proptest::collection::vec((any::<prop::sample::Index>(), length, proptest::sample::select(PIECES)), 1..6)
+}
+
+/// Applies the edits after the byte `from`, and compares both ways to parse after each.
+fn compare(mut text: String, from: usize, edits: Vec<Edit>) -> Result<(), TestCaseError> {
+    let mut parsed = parse(&text);
+    for (at, length, piece) in edits {
+        let start = boundary(&text, from + at.index(text.len() + 1 - from));
+        let old_end = boundary(&text, start + length).max(start);
+        let mut new = text.clone();
+        new.replace_range(start..old_end, piece);
+        let change = Change { start, old_end, new_end: start + piece.len() };
+        let (again, whole) = (reparse(&parsed, &text, &new, change), parse(&new));
+        let case = format!("{change:?} {piece:?} in\n{}", &text[from..]);
+        prop_assert!(again.syntax().green() == whole.syntax().green(), "{}", case);
+        prop_assert_eq!(again.diagnostics(SourceId(0)), whole.diagnostics(SourceId(0)), "{}", case);
+        (text, parsed) = (new, again);
+    }
+    Ok(())
+}
+
 fn boundary(text: &str, at: usize) -> usize {
     (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at)).unwrap_or(0)
 }
@@ -82,23 +126,28 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn reparse_equals_parse(
-        mut text in text(),
-        edits in proptest::collection::vec((any::<prop::sample::Index>(), 0..8_usize, 0..PIECES.len()), 1..6),
-    ) {
-        let mut parsed = parse(&text);
-        for (at, length, piece) in edits {
-            let start = boundary(&text, at.index(text.len() + 1));
-            let old_end = boundary(&text, start + length).max(start);
-            let mut new = text.clone();
-            new.replace_range(start..old_end, PIECES[piece]);
-            let change = Change { start, old_end, new_end: start + PIECES[piece].len() };
-            let (again, whole) = (reparse(&parsed, &text, &new, change), parse(&new));
-            prop_assert!(again.syntax().green() == whole.syntax().green(), "{:?} {:?} in\n{}", change, PIECES[piece], text);
-            prop_assert_eq!(again.diagnostics(SourceId(0)), whole.diagnostics(SourceId(0)), "{:?} {:?} in\n{}", change, PIECES[piece], text);
-            (text, parsed) = (new, again);
-        }
+    fn reparse_equals_parse(text in text(), edits in edits()) {
+        compare(text, 0, edits)?;
     }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+
+    #[test]
+    fn reparse_in_a_group_equals_parse(text in group(), edits in edits()) {
+        compare(text, COMMENT, edits)?;
+    }
+}
+
+#[test]
+fn edit_in_a_member_reuses_the_others() {
+    let old = format!("#{}\ngroup g: plain.Node {{\n{}{}}}\n", "-".repeat(COMMENT), MEMBERS[0], MEMBERS[1]);
+    let (start, new) = (old.find("20GiB").unwrap(), old.replace("20GiB", "120GiB"));
+    let before = parse(&old);
+    let after = reparse(&before, &old, &new, Change { start, old_end: start, new_end: start + 1 });
+    let first = |parsed: &Parse| parsed.syntax().descendants().find(|node| node.kind() == SyntaxKind::MEMBER).unwrap();
+    assert!(std::ptr::eq(&*first(&before).green(), &*first(&after).green()));
 }
 
 #[test]
@@ -110,4 +159,11 @@ fn too_long_expression_refuses_the_whole_text() {
     assert_eq!(there.diagnostics(SourceId(0)), parse(&long).diagnostics(SourceId(0)));
     let back = reparse(&there, &long, &right, Change { start, old_end: long_end, new_end: short_end });
     assert!(!back.has_errors() && back.syntax().green() == parse(&right).syntax().green());
+}
+
+#[test]
+fn error_at_the_end_is_not_repeated() {
+    let old = "let filler = 1\n".repeat(400) + "let x";
+    let (new, end) = (old.clone() + " = 1", old.len());
+    assert!(!reparse(&parse(&old), &old, &new, Change { start: end, old_end: end, new_end: new.len() }).has_errors());
 }

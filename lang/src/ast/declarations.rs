@@ -142,6 +142,11 @@ impl File {
         children(self.syntax())
     }
 
+    /// Returns the `use` declarations.
+    pub fn uses(&self) -> impl Iterator<Item = Use> + use<> {
+        children(self.syntax())
+    }
+
     /// Returns the fields of a parameter file: `name = value` outside of blocks.
     pub fn values(&self) -> impl Iterator<Item = Field> + use<> {
         children(self.syntax())
