@@ -109,19 +109,34 @@ pub fn analyse(sources: &mut Sources, root: SourceId) -> (Findings, Index) {
     (found, Index::new(program, checked, values))
 }
 
-fn checked(program: Program, sources: &mut Sources, root: SourceId) -> (Findings, Program, Checked, RecordedValues) {
+pub(crate) fn checked(
+    program: Program,
+    sources: &mut Sources,
+    root: SourceId,
+) -> (Findings, Program, Checked, RecordedValues) {
     let mut report = Report::default();
     let (program, checked) = load_into(program, sources, root, &Inputs::new(), &mut report);
+    let (found, values) = evaluated(&program, &checked, sources, report);
+    (found, program, checked, values)
+}
+
+/// Evaluates a program without inputs, and adds its warnings.
+pub(crate) fn evaluated(
+    program: &Program,
+    checked: &Checked,
+    sources: &Sources,
+    mut report: Report,
+) -> (Findings, RecordedValues) {
     let params = BTreeMap::new();
-    let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, &params, None);
+    let mut evaluator = Evaluator::new(program, checked, &mut report, Mode::Check, &params, None);
     evaluator.recorded = program.is_recording().then(RecordedValues::default);
     evaluator.expand();
     let values = evaluator.take_recorded();
     if report.has_errors() {
         report.retain_warnings(|_| false);
     }
-    warnings::find(&program, sources, &mut report);
-    (Findings::of(report), program, checked, values)
+    warnings::find(program, sources, &mut report);
+    (Findings::of(report), values)
 }
 
 /// Checks a file with the given parameters. A snapshot of data sources must be complete.
@@ -264,7 +279,7 @@ pub(crate) fn load_with(
     load_into(Program::new(), sources, root, inputs, report)
 }
 
-fn load_into(
+pub(crate) fn load_into(
     program: Program,
     sources: &mut Sources,
     root: SourceId,

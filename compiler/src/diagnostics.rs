@@ -17,7 +17,8 @@ fn expected(subject: &str, expected: &str, found: &str) -> String {
 // Names
 
 /// Common names of other languages.
-const HINTS: [(&str, &str); 4] = [
+const HINTS: [(&str, &str); 5] = [
+    ("merge", "use `value with { name = … }`"),
     ("len", "use `.count` of a list, or `.length` of a string"),
     ("length", "use `.count` of a list, or `.length` of a string"),
     ("range", "use `1..=3`, which includes both ends"),
@@ -317,7 +318,8 @@ pub(crate) fn not_iterable(span: Span, found: &str, is_pair: bool) -> Diagnostic
 }
 
 pub(crate) fn not_indexable(span: Span, found: &str) -> Diagnostic {
-    mismatch(span, "", "a list or a map", found)
+    let help = found.strip_prefix("group ").map(|group| format!("use the ID of a member: `{group}.ID`"));
+    mismatch(span, "", "a list or a map", found).maybe_help(help)
 }
 
 pub(crate) fn invalid_with(span: Span, found: &str) -> Diagnostic {
@@ -421,11 +423,12 @@ pub(crate) fn missing_fields<'f>(
 ) -> Diagnostic {
     let fields: Vec<&FieldTy> = fields.into_iter().collect();
     let names = listed(fields.iter().map(|field| program.names.text(field.name)));
-    let types: Vec<String> = fields.iter().map(|field| program.show(&field.ty)).collect();
+    let shown = |field: &&FieldTy| format!("`{} = …` ({})", program.names.text(field.name), program.show(&field.ty));
+    let missing: Vec<String> = fields.iter().map(shown).collect();
     let owner = if owner.is_empty() { String::new() } else { format!(" of `{owner}`") };
     let plural = if fields.len() == 1 { "" } else { "s" };
     Diagnostic::error(codes::MISSING_FIELD, span, format!("missing field{plural} {names}{owner}"))
-        .with_help(format!("type{plural}: {}", types.join(", ")))
+        .with_help(format!("add {}", missing.join(", ")))
 }
 
 pub(crate) fn field_twice(span: Span, first: Span, name: &str) -> Diagnostic {
@@ -546,8 +549,10 @@ pub(crate) fn bad_leader(span: Span, found: &str) -> Diagnostic {
     Diagnostic::error(codes::BAD_LEADER, span, expected("leader", "a group", found))
 }
 
-pub(crate) fn quoted_leader(span: Span, name: &str) -> Diagnostic {
-    bad_leader(span, "string").with_help(format!("remove the quotes: {name}")).with_fix(span, name, true)
+/// Adds help to the error of a string with a declared name, where no string is allowed.
+pub(crate) fn quoted_name(error: Diagnostic, name: &str) -> Diagnostic {
+    let span = error.span;
+    error.with_help(format!("remove the quotes: {name}")).with_fix(span, name, true)
 }
 
 pub(crate) fn volume_twice(span: Span, first: Span) -> Diagnostic {

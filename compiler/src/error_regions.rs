@@ -29,11 +29,10 @@ fn is_separator(error: &Diagnostic) -> bool {
 }
 
 impl ErrorRegions {
-    pub(crate) fn new(errors: &[Diagnostic], file: &SyntaxNode) -> Self {
+    pub(crate) fn new(errors: &[Diagnostic], file: &SyntaxNode, text: &str) -> Self {
         if errors.is_empty() {
             return Self::default();
         }
-        let text = file.text().to_string();
         let mut regions = Self::default();
         for error in errors {
             let start = (error.span.start as usize).min(text.len());
@@ -53,15 +52,20 @@ impl ErrorRegions {
                 regions.places.push(error.span.start);
             }
         }
-        let unparsed = file.descendants().filter(|node| {
-            let is_among_declarations = |parent: SyntaxNode| {
-                matches!(parent.kind(), SyntaxKind::FILE | SyntaxKind::COMPONENT | SyntaxKind::DECL_BLOCK)
-            };
-            node.kind() == SyntaxKind::ERROR && node.parent().is_some_and(is_among_declarations)
-        });
-        regions.words.extend(unparsed.flat_map(|node| words(&node.text().to_string()).collect::<Vec<_>>()));
+        regions.add_unparsed_words(file, text);
         regions.places.sort_unstable();
         regions
+    }
+
+    /// Adds the words of unexpected text among the declarations of a file and of its components.
+    fn add_unparsed_words(&mut self, parent: &SyntaxNode, text: &str) {
+        for node in parent.children() {
+            match node.kind() {
+                SyntaxKind::ERROR => self.words.extend(words(&text[node.text_range()])),
+                SyntaxKind::COMPONENT | SyntaxKind::DECL_BLOCK => self.add_unparsed_words(&node, text),
+                _ => {}
+            }
+        }
     }
 
     /// True if text that could not be parsed may declare this name.
@@ -94,7 +98,9 @@ impl ErrorRegions {
     /// True if a block may have items that could not be parsed.
     pub(crate) fn hides_items_of(&self, block: &impl AstNode) -> bool {
         let node = block.syntax();
-        let is_open = node.last_token().is_none_or(|last| last.kind() != SyntaxKind::R_BRACE);
+        let is_closed =
+            node.green().children().next_back().is_some_and(|last| last.kind() == SyntaxKind::R_BRACE.into());
+        let is_open = !is_closed && node.last_token().is_none_or(|last| last.kind() != SyntaxKind::R_BRACE);
         is_open || (!self.places.is_empty() && node.children().any(|child| child.kind() == SyntaxKind::ERROR))
     }
 }

@@ -67,8 +67,8 @@ pub(crate) struct Module {
     pub(crate) tests: Vec<TestDecl>,
     /// Declared names that the file does not use.
     pub(crate) unused: Vec<Unused>,
-    /// The names of all variables.
-    pub(crate) variables: Vec<Name>,
+    /// Names of fields that are also the name of a variable there.
+    pub(crate) variable_keys: Vec<TextSpan>,
     /// Names after `$` in strings that are not interpolated: `"$name"`.
     pub(crate) only_text: Vec<(Name, TextSpan)>,
     /// Names of variables in scripts.
@@ -129,7 +129,7 @@ impl Module {
             metadata: Vec::new(),
             tests: Vec::new(),
             unused: Vec::new(),
-            variables: Vec::new(),
+            variable_keys: Vec::new(),
             only_text: Vec::new(),
             in_scripts: Vec::new(),
             allowances: Vec::new(),

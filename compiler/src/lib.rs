@@ -16,6 +16,7 @@ mod eval;
 mod examples;
 mod given;
 mod hir;
+mod incremental;
 mod index;
 mod inputs;
 mod json_object;
@@ -43,6 +44,7 @@ pub use compile::{
     Compiled, Findings, Identity, ParameterValue, Step, analyse, check, check_cluster, check_with, compile, describe,
     identify,
 };
+pub use incremental::IncrementalCheck;
 pub use index::{
     Access, Completed, Field, GroupSeen, Index, Known, MemberSeen, Named, Parameter, Seen, Shown, Signature, SymbolId,
     SymbolKind, Use,

@@ -6,7 +6,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use indexmap::IndexMap;
 use kit_graph::{
     Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, OriginKind as GraphOrigin, Population, Properties,
     Resource, Value as GraphValue,
@@ -35,8 +34,8 @@ pub(crate) struct Lowering<'l, 'a> {
     is_too_large: bool,
     /// True while a value is lowered whose origins are known.
     skip_origins: bool,
-    /// Cache of origins. Repeated values have the same ones.
-    origins: IndexMap<Origin, Option<kit_graph::Origin>, std::hash::BuildHasherDefault<rustc_hash::FxHasher>>,
+    /// Names of the sources, by their IDs. All origins in a source share its name.
+    files: Vec<Arc<str>>,
 }
 
 impl<'l, 'a> Lowering<'l, 'a> {
@@ -48,7 +47,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
             parts: 0,
             is_too_large: false,
             skip_origins: false,
-            origins: IndexMap::default(),
+            files: sources.iter().map(|source| source.name.as_str().into()).collect(),
         }
     }
 
@@ -153,14 +152,14 @@ impl<'l, 'a> Lowering<'l, 'a> {
             Data::Record(fields) => {
                 for (name, field) in fields.iter() {
                     if !matches!(field.data, Data::None) {
-                        self.record_origins(&format!("{path}.{}", program.names.text(*name)), field);
+                        self.record_origins(&join(path, program.names.text(*name)), field);
                     }
                 }
             }
             Data::Script(script) => {
                 self.record_origin(path, value.origin);
                 for (name, variable) in &script.variables {
-                    self.record_origin(&join(path, name), variable.origin);
+                    self.record_origin(join(path, name), variable.origin);
                 }
             }
             Data::Config(config) => {
@@ -238,27 +237,18 @@ impl<'l, 'a> Lowering<'l, 'a> {
         match &value.data {
             Data::Record(fields) => {
                 for (name, field) in fields.iter() {
-                    self.record_origins(&format!("{path}.{}", program.names.text(*name)), field);
+                    self.record_origins(&join(path, program.names.text(*name)), field);
                 }
             }
             _ => self.record_origin(path, value.origin),
         }
     }
 
-    fn record_origin(&mut self, path: &str, origin: Origin) {
-        if self.skip_origins {
-            return;
-        }
-        let known = match self.origins.get(&origin) {
-            Some(known) => known.clone(),
-            None => {
-                let found = self.origin(origin);
-                self.origins.insert(origin, found.clone());
-                found
-            }
-        };
-        if let Some(known) = known {
-            self.provenance.push((path.to_owned(), known));
+    fn record_origin(&mut self, path: impl Into<String>, origin: Origin) {
+        if !self.skip_origins
+            && let Some(origin) = self.origin(origin)
+        {
+            self.provenance.push((path.into(), origin));
         }
     }
 
@@ -279,7 +269,12 @@ impl<'l, 'a> Lowering<'l, 'a> {
             OriginKind::Expr if program.expr(origin.module, ExprId(origin.index)).is_literal() => GraphOrigin::Literal,
             OriginKind::Expr | OriginKind::Place | OriginKind::Def => GraphOrigin::Computed,
         };
-        Some(kit_graph::Origin { file: source.name.as_str().into(), line: place.line, column: place.column, kind })
+        Some(kit_graph::Origin {
+            file: self.files[span.source.0 as usize].clone(),
+            line: place.line,
+            column: place.column,
+            kind,
+        })
     }
 
     fn resources(&mut self, def: DefRef, resources: &mut Vec<Resource>) {
@@ -329,7 +324,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         let machine_at = format!("{name}.machine");
         let (machine, population) = if counted {
             let count = self.evaluator.group_count(def);
-            self.record_origin(&format!("{name}.count"), count.origin);
+            self.record_origin(format!("{name}.count"), count.origin);
             let Data::Int(number) = count.data else {
                 self.evaluator.expect_error(count.origin);
                 return None;
@@ -396,7 +391,7 @@ impl<'l, 'a> Lowering<'l, 'a> {
         let program = self.evaluator.program;
         let ip = match &member.ip.data {
             Data::Ip(ip) => {
-                self.record_origin(&join(path, "ip"), member.ip.origin);
+                self.record_origin(join(path, "ip"), member.ip.origin);
                 Some(*ip)
             }
             _ => self.no_value(&member.ip),
@@ -407,10 +402,10 @@ impl<'l, 'a> Lowering<'l, 'a> {
             }
             _ => self.no_value(&member.volume),
         };
-        let mut overrides = Properties::new();
+        let (mut overrides, path) = (Properties::new(), join(path, "machine"));
         for (position, value) in &member.overrides {
             let name = program.names.text(program.schema(machine.def).fields[*position].name);
-            let lowered = self.value(&format!("{path}.machine.{name}"), value);
+            let lowered = self.value(&join(&path, name), value);
             overrides.insert(name.to_owned(), lowered);
         }
         Member { id: String::new(), ip, volume, machine: overrides }

@@ -114,8 +114,7 @@ fn record_modules(program: &Program, file: &OpenFile) {
     if !program.is_recording() {
         return;
     }
-    for declaration in file.file.declarations() {
-        let ast::Decl::Use(declaration) = declaration else { continue };
+    for declaration in file.file.uses() {
         let Some(path) = declaration.path_span(file.source) else { continue };
         let used = file.used.iter().find(|(_, _, span)| (span.start, span.end) == (path.start, path.end));
         let Some((_, Some(module), _)) = used else { continue };
@@ -149,11 +148,10 @@ fn begin(
     report: &mut Report,
 ) -> OpenFile {
     let parsed = sources.take_parsed(source);
-    let found = parsed.diagnostics(source);
-    let errors = ErrorRegions::new(&found, &parsed.syntax());
-    if let Some(text) = sources.get(source).filter(|_| !found.is_empty()) {
-        report.misplaced.extend(misplaced_text(&found, &text.text));
-    }
+    let text = sources.get(source).map_or("", |source| source.text.as_str());
+    let found = parsed.diagnostics_in(text, source);
+    let errors = ErrorRegions::new(&found, &parsed.syntax(), text);
+    report.misplaced.extend(misplaced_text(&found, text));
     for error in found {
         match error.code {
             kit_lang::codes::MISPLACED => report.push(|_| error),
@@ -162,18 +160,14 @@ fn begin(
     }
     let module = u16::try_from(program.modules.len()).unwrap_or(u16::MAX);
     let mut empty = Module::empty(source, name, is_std);
-    if let Some(text) = sources.get(source).filter(|_| !is_std) {
-        empty.allowances = allowances_in(&text.text, &parsed);
-        program.texts.insert(source, Rc::from(text.text.as_str()));
+    if !is_std {
+        empty.allowances = allowances_in(text, &parsed);
+        program.texts.insert(source, Rc::from(text));
     }
     program.modules.push(empty);
     known.insert(source, (module, Progress::Open));
     let file = parsed.file();
-    let uses = file.declarations().filter_map(|declaration| match declaration {
-        ast::Decl::Use(declaration) => Some(declaration),
-        _ => None,
-    });
-    let uses = uses.collect::<Vec<_>>().into_iter();
+    let uses = file.uses().collect::<Vec<_>>().into_iter();
     OpenFile { module, source, file, errors, uses, used: Vec::new() }
 }
 

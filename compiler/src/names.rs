@@ -49,6 +49,11 @@ impl Names {
         Name(u32::try_from(index).unwrap_or(u32::MAX))
     }
 
+    /// Reserves space for more names.
+    pub(crate) fn reserve(&mut self, count: usize) {
+        self.texts.reserve(count);
+    }
+
     /// The number of an interned name.
     pub(crate) fn find(&self, text: &str) -> Option<Name> {
         self.texts.get_index_of(text).and_then(|index| u32::try_from(index).ok()).map(Name)

@@ -96,7 +96,7 @@ pub(crate) fn read(program: &mut Program, sources: &mut Sources, inputs: &Inputs
     for source in &inputs.files {
         let parsed = sources.parse(*source);
         let errors = parsed.diagnostics(*source);
-        let regions = ErrorRegions::new(&errors, &parsed.syntax());
+        let regions = ErrorRegions::new(&errors, &parsed.syntax(), &parsed.syntax().to_string());
         let items = items(&parsed, *source);
         let text = sources.get(*source).map_or("", |source| source.text.as_str());
         check_items(&items, report);

@@ -141,9 +141,11 @@ impl Report {
         self.sink.has_errors()
     }
 
-    /// The number of diagnostics, with those that were dropped.
+    /// The number of diagnostics, with repetitions and those that were dropped.
     pub(crate) fn count(&self) -> usize {
-        self.sink.as_slice().len() + self.sink.dropped()
+        self.sink.as_slice().len()
+            + self.sink.dropped()
+            + self.repetitions.values().map(|(_, count)| count).sum::<usize>()
     }
 
     pub(crate) fn dropped(&self) -> usize {

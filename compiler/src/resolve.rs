@@ -59,6 +59,7 @@ struct Resolver<'a> {
     scope: Vec<(Name, TextSpan)>,
     /// All variables, and true if they are used.
     variables: IndexMap<TextSpan, (Name, bool), BuildHasherDefault<rustc_hash::FxHasher>>,
+    variable_keys: Vec<TextSpan>,
     /// In a function or a default value, which can use only constants.
     only_constants: bool,
     /// The file of a component.
@@ -155,6 +156,7 @@ impl<'a> Resolver<'a> {
             used: RefCell::default(),
             scope: Vec::new(),
             variables: IndexMap::default(),
+            variable_keys: Vec::new(),
             only_constants: false,
             outer: None,
             depth: 0,
@@ -174,13 +176,21 @@ impl Resolver<'_> {
 
     /// Resolves the declarations of a file or a component into its module.
     fn resolve(mut self, declarations: &[ast::Decl], mut built: Module) -> Module {
+        self.by_name.reserve(declarations.len());
+        self.program.names.reserve(declarations.len());
         let bound: Vec<Option<u32>> = declarations.iter().map(|declaration| self.declare(declaration)).collect();
         self.declare_data_sources(declarations);
         let mut defs: Vec<Option<Def>> = (0..self.kinds.len()).map(|_| None).collect();
-        for (declaration, index) in declarations.iter().zip(bound) {
+        for (position, (declaration, index)) in declarations.iter().zip(bound).enumerate() {
             self.scope.clear();
             self.check_place(declaration);
             match index {
+                Some(index) if self.module == 0 && self.program.skipped.get(position) == Some(&true) => {
+                    let (name, name_span) = self.name_spans[index as usize];
+                    // It was used in the last complete check, and still is.
+                    self.find(name);
+                    defs[index as usize] = Some(Def { name, name_span, kind: DefKind::Error });
+                }
                 Some(index) => {
                     let kind = self.definition(declaration);
                     let (name, name_span) = self.name_spans[index as usize];
@@ -193,7 +203,7 @@ impl Resolver<'_> {
             }
         }
         built.unused = self.unused();
-        built.variables = self.variables.values().map(|(name, _)| *name).collect();
+        built.variable_keys = self.variable_keys;
         built.errors = self.errors;
         built.undefined = self.undefined;
         built.only_text = self.only_text;

@@ -1,5 +1,9 @@
 //! The standard library: the `.kit` files of `stdlib/`, embedded in the binary.
 
+use std::sync::OnceLock;
+
+use kit_lang::Parse;
+
 /// Module of the standard library.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Module {
@@ -12,6 +16,16 @@ pub struct Module {
 }
 
 impl Module {
+    /// The syntax tree. It is parsed once in a process.
+    pub(crate) fn parsed(&self) -> Parse {
+        static TREES: [OnceLock<Parse>; MODULES.len()] = [const { OnceLock::new() }; MODULES.len()];
+        let tree = MODULES.iter().zip(&TREES).find(|(module, _)| module.path == self.path);
+        tree.map_or_else(
+            || kit_lang::parse(self.text),
+            |(_, tree)| tree.get_or_init(|| kit_lang::parse(self.text)).clone(),
+        )
+    }
+
     /// True if clusters can use the provider of this module.
     pub(crate) fn has_provider(&self) -> bool {
         self.text.contains("\nextern resource Provider ")

@@ -93,7 +93,8 @@ impl Graph {
         bytes.extend_from_slice(&content[head.len()..content.len() - 1]);
         if !self.provenance.is_empty() {
             bytes.extend_from_slice(b",\"provenance\":");
-            bytes.append(&mut to_json(&self.provenance));
+            // Cannot fail, as in `to_json`.
+            let _ = serde_json::to_writer(&mut bytes, &self.provenance);
         }
         bytes.extend_from_slice(b"}\n");
         (self, bytes)

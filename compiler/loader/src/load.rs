@@ -116,12 +116,7 @@ impl<'a> Loader<'a> {
     /// Loads all modules. Terminates, because each is read once and their number is limited to `MAX_MODULES`.
     fn run(mut self) -> Loaded {
         while let Some(open) = self.open.pop_front() {
-            let file = self.sources.parse(open.source).file();
-            let uses = file.declarations().filter_map(|declaration| match declaration {
-                ast::Decl::Use(declaration) => Some(declaration),
-                _ => None,
-            });
-            for declaration in uses {
+            for declaration in self.sources.parse(open.source).file().uses() {
                 // Invalid or missing paths are syntax errors, which the parser reports.
                 let (Some(ast::UsePath::Location(_)), Some(path), Some(span)) =
                     (declaration.path(), declaration.path_text(), declaration.path_span(open.source))

@@ -197,7 +197,7 @@ impl Checker<'_> {
                 let expr = self.expr(module, *value);
                 self.report.push(|_| match expr {
                     Expr::Str(name) if text == "leader" && program.group_named(module, name).is_some() => {
-                        diagnostics::quoted_leader(span, name)
+                        diagnostics::quoted_name(diagnostics::bad_leader(span, "string"), name)
                     }
                     _ if text == "leader" => diagnostics::bad_leader(span, &found).maybe_label(label),
                     _ => diagnostics::mismatch(span, text, expected, &found).maybe_label(label),

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use super::blocks::Owner;
+use super::mismatch::quoted_name;
 use super::{Checker, GroupInfo, MemberInfo, Place};
 use crate::diagnostics;
 use crate::hir::{BuiltIn, DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, NameUse, Target};
@@ -183,7 +184,11 @@ impl Checker<'_> {
                         self.mark_error(module, *value);
                         let (span, found) =
                             (program.expr_span(module, *value), program.show(&widen(program.strip(&ty))));
-                        self.report.push(|_| diagnostics::mismatch(span, "machine", "a machine configuration", &found));
+                        let error = diagnostics::mismatch(span, "machine", "a machine configuration", &found);
+                        self.report.push(|_| match quoted_name(program, module, *value) {
+                            Some(name) => diagnostics::quoted_name(error, name),
+                            None => error,
+                        });
                     }
                 }
                 (own::COUNT, _) => self.count(module, *value),

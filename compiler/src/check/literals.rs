@@ -1,5 +1,7 @@
 //! Help for literals of the wrong type: missing units, missing or superfluous quotes.
 
+use std::net::IpAddr;
+
 use kit_lang::SyntaxKind;
 
 use crate::hir::Expr;
@@ -23,8 +25,8 @@ pub(crate) fn literal_hint(literal: &Expr, expected: &Ty) -> Option<(String, Opt
         (Expr::Int(number), Ty::Percent) => format!("add a unit: `{number}%`"),
         (Expr::List(_), Ty::Map(_)) => "a map is `{ name = value }`".to_owned(),
         (_, Ty::Config(_)) if literal.is_literal() => "use its fields: `{ name = value }`".to_owned(),
-        (Expr::Ip(ip), Ty::Cidr) if ip.is_ipv4() && ip.to_string().ends_with(".0") => {
-            format!("add a prefix length, such as `{ip}/24`")
+        (Expr::Ip(IpAddr::V4(ip)), Ty::Cidr) if ip.octets()[3] == 0 => {
+            format!("add a prefix length, such as `{ip}/{}`", 32 - ip.to_bits().trailing_zeros() / 8 * 8)
         }
         (Expr::Ip(ip), Ty::Cidr) => {
             format!(

@@ -5,7 +5,7 @@ use kit_lang::Span;
 use super::literals::literal_hint;
 use super::{Checker, Place};
 use crate::diagnostics;
-use crate::hir::{Expr, ExprId, Program};
+use crate::hir::{Binding, Expr, ExprId, Program};
 use crate::report::DiagnosticExt as _;
 use crate::types::{Lit, Ty, general, widen};
 
@@ -44,6 +44,9 @@ impl Checker<'_> {
                 diagnostics::resource_for_config(span, subject, &program.path_of(*def))
                     .maybe_label(declaration(program, value))
             }
+            (Ty::Ref(_), _) if let Some(name) = quoted_name(program, module, expr) => {
+                diagnostics::quoted_name(diagnostics::mismatch(span, subject, &expected_shown, &found_shown), name)
+            }
             (Ty::Lit(_) | Ty::Union(_), Ty::Lit(_) | Ty::Union(_)) if only_literals(program, expected) => {
                 let allowed = literal_texts(program, expected);
                 let value = literal_texts(program, found).into_iter().find(|text| !allowed.contains(text));
@@ -68,6 +71,12 @@ impl Checker<'_> {
 pub(super) fn declaration(program: &Program, value: &Expr) -> Option<(Span, String)> {
     let Expr::Def(def) = value else { return None };
     Some((program.def_span(*def), format!("`{}` is declared here", program.path_of(*def))))
+}
+
+/// The text of a string that is a declared name, such as `"net"`.
+pub(super) fn quoted_name(program: &Program, module: u16, expr: ExprId) -> Option<&str> {
+    let Expr::Str(text) = program.expr(module, expr) else { return None };
+    matches!(program.module(module).by_name.get(&program.names.find(text)?)?, Binding::Def(_)).then_some(text)
 }
 
 fn only_literals(program: &Program, ty: &Ty) -> bool {

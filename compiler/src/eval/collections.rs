@@ -29,13 +29,13 @@ impl<'a> Evaluator<'a> {
     pub(super) fn entries(&mut self, module: u16, items: &'a [Item], entries: &mut ValueMap) -> Flow {
         for item in items {
             match item {
-                Item::Field { name, span, value } => {
-                    let (key, span) = (self.program.names.shared(*name), self.program.span(module, *span));
+                Item::Field { name, span: written, value } => {
+                    let (key, span) = (self.program.names.shared(*name), self.program.span(module, *written));
                     let value = self.eval(module, *value);
                     if let Some(first) = entries.get(&key) {
                         let first = self.origin_span(first.origin);
                         // `for tier in … { tier = 1 }` has the key "tier" each time.
-                        let is_variable = self.program.module(module).variables.contains(name);
+                        let is_variable = self.program.module(module).variable_keys.contains(written);
                         self.report.push(|_| {
                             let error = diagnostics::field_twice(span, first, &key);
                             let help =

@@ -6,7 +6,7 @@ use kit_lang::Diagnostic;
 
 use super::{ErrorSite, Evaluator, GivenValue, Mode, Slot, Task};
 use crate::codes;
-use crate::hir::{DefKind, DefRef, ExprRef, Refinement};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, ExprRef, Refinement};
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, Ty};
 use crate::value::{Data, Origin, OriginKind, RuntimeValue, Unknown, Value, show_value};
@@ -190,8 +190,12 @@ impl Evaluator<'_> {
         let condition = self.program.span(refinement.module, refinement.span);
         let is_own = !self.program.module(refinement.module).is_std;
         let shown = show_value(self.program, &value);
+        let Origin { kind, module, index } = value.origin;
+        let is_computed =
+            kind == OriginKind::Expr && matches!(self.program.expr(module, ExprId(index)), Expr::Binary { .. });
         self.report.push(|_| {
             let text = match subject {
+                "" if is_computed => format!("the result of this calculation is {shown}: {message}"),
                 "" if message.contains(&shown) => message.to_string(),
                 "" => format!("{shown}: {message}"),
                 subject => format!("`{subject}` is {shown}: {message}"),

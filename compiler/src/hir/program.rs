@@ -26,6 +26,8 @@ pub(crate) struct Program {
     pub(crate) hidden_constants: Vec<(DefRef, Span)>,
     /// Source texts, for quotes in messages.
     pub(crate) texts: BTreeMap<SourceId, Rc<str>>,
+    /// Declarations of the first file that only declare their names, by their position in the file.
+    pub(crate) skipped: Vec<bool>,
     /// All names and their targets, for editors.
     names_used: Option<RefCell<Vec<NameUse>>>,
 }
@@ -60,6 +62,11 @@ impl Program {
     /// Returns a program that records names for editors.
     pub(crate) fn recording() -> Self {
         Self { names_used: Some(RefCell::default()), ..Self::new() }
+    }
+
+    /// Returns a program for an incremental check.
+    pub(crate) fn skipping(skipped: Vec<bool>) -> Self {
+        Self { skipped, ..Self::new() }
     }
 
     /// True if names are recorded.

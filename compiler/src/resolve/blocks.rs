@@ -89,6 +89,9 @@ impl Resolver<'_> {
         match key {
             ast::FieldKey::Name(written) => {
                 let name = self.program.names.intern(written.text());
+                if self.scope.iter().any(|(variable, _)| *variable == name) {
+                    self.variable_keys.push(Self::name_span(&written));
+                }
                 let value = self.expr_or_error(field.value(), Self::text_span(field));
                 Item::Field { name, span: Self::name_span(&written), value }
             }

@@ -170,16 +170,15 @@ impl Resolver<'_> {
         if !self.check_visible(def, kind, span) {
             return Expr::Error;
         }
-        let path = self.path_of(def);
         match kind {
             DeclKind::Param | DeclKind::Resource | DeclKind::Group if self.only_constants => {
-                let span = self.span(span);
+                let (span, path) = (self.span(span), self.path_of(def));
                 self.report.push(|_| diagnostics::not_visible(span, false, (kind, &path), None));
                 Expr::Error
             }
             DeclKind::Param | DeclKind::Let | DeclKind::Resource | DeclKind::Group => Expr::Def(def),
             _ => {
-                self.wrong_kind(span, "a value", kind, &path);
+                self.wrong_kind(span, "a value", kind, &self.path_of(def));
                 Expr::Error
             }
         }

@@ -69,7 +69,7 @@ fn correct_examples_have_no_errors() {
             let right = &page[at..];
             let Some((before, body)) = right.split_once("```kit\n") else { continue };
             let Some((text, _)) = body.split_once("```") else { panic!("{}: no end", path.display()) };
-            if ["--", "`kitc ", "beside a file"].iter().any(|told| before.contains(told)) {
+            if ["--", "`kitc "].iter().any(|word| before.contains(word)) {
                 // Pages of the loader are tested in its crate.
                 continue;
             }

@@ -8,6 +8,7 @@ mod components;
 mod examples;
 mod fixes;
 mod frame;
+mod incremental;
 mod modules;
 mod prose;
 mod scripts;

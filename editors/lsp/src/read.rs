@@ -3,13 +3,12 @@
 
 use std::path::{Path, PathBuf};
 
-use kit_compiler::{Findings, Index, Sources};
+use kit_compiler::{Findings, IncrementalCheck, Index, Sources};
 use kit_lang::{Diagnostic, SourceId, Span};
 use kit_loader::{COPIES_NAME, Files as _, Joined, LOCK_NAME, Locked};
 
 use crate::documents::Document;
 use crate::files::TrackedFiles;
-use crate::program::Detail;
 
 /// Result of checking a document.
 pub(crate) struct Read {
@@ -29,8 +28,13 @@ impl Read {
     }
 }
 
-/// Reads a document with its modules and checks it.
-pub(crate) fn read(sources: &mut Sources, document: &Document, tracked: &TrackedFiles, detail: Detail) -> Read {
+/// Reads a document with its modules and checks it: with `check` if there is one, otherwise with an index of names.
+pub(crate) fn read(
+    sources: &mut Sources,
+    document: &Document,
+    tracked: &TrackedFiles,
+    check: Option<&mut IncrementalCheck>,
+) -> Read {
     let name = match &document.path {
         Some(path) => path.to_string_lossy().into_owned(),
         None => document.url.to_string(),
@@ -44,7 +48,7 @@ pub(crate) fn read(sources: &mut Sources, document: &Document, tracked: &Tracked
     if let Some(path) = &document.path
         && let Some(tested) = kit_loader::tested(path)
     {
-        return tests(sources, document, (path, &tested), tracked, detail);
+        return tests(sources, document, (path, &tested), tracked, check);
     }
     let root = sources.add(name, &*document.text);
     sources.set_parsed(root, document.parsed.clone());
@@ -55,20 +59,26 @@ pub(crate) fn read(sources: &mut Sources, document: &Document, tracked: &Tracked
         let omitted = document.parsed.error_count().saturating_sub(diagnostics.len());
         return Read::without_names(root, Findings { diagnostics, omitted });
     }
-    checked(sources, root, document.path.as_deref(), tracked, detail)
+    checked(sources, root, document.path.as_deref(), tracked, check)
 }
 
 /// Checks a source with its modules.
-fn checked(sources: &mut Sources, root: SourceId, path: Option<&Path>, tracked: &TrackedFiles, detail: Detail) -> Read {
+fn checked(
+    sources: &mut Sources,
+    root: SourceId,
+    path: Option<&Path>,
+    tracked: &TrackedFiles,
+    check: Option<&mut IncrementalCheck>,
+) -> Read {
     if let Some(directory) = path.and_then(Path::parent) {
         tracked.note(&directory.join(LOCK_NAME));
         tracked.note(&directory.join(COPIES_NAME));
     }
     let loaded = kit_loader::load_with_places(sources, root, path, tracked, &mut Locked::for_root(path));
     let mut found = loaded.found;
-    let (checked, index) = match detail {
-        Detail::Findings => (kit_compiler::check(sources, root), None),
-        Detail::Names => {
+    let (checked, index) = match check {
+        Some(check) => (check.check(sources, root), None),
+        None => {
             let (checked, index) = kit_compiler::analyse(sources, root);
             (checked, Some(index))
         }
@@ -85,7 +95,7 @@ fn tests(
     document: &Document,
     (path, tested): (&Path, &Path),
     tracked: &TrackedFiles,
-    detail: Detail,
+    check: Option<&mut IncrementalCheck>,
 ) -> Read {
     let (name, shown) = (path.to_string_lossy(), tested.to_string_lossy());
     let last = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -107,7 +117,7 @@ fn tests(
     };
     let file = sources.add(shown, text);
     let (joined, alone) = Joined::new(sources, &name, &document.text, file);
-    let mut read = checked(sources, joined.root, Some(tested), tracked, detail);
+    let mut read = checked(sources, joined.root, Some(tested), tracked, check);
     // Syntax errors in either file hide the errors of the joint check, but names are still available.
     read.found = if alone.has_errors() { alone } else { joined.of_tests(read.found) };
     read.files.push((file, identity));

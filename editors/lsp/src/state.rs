@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use kit_compiler::{Findings, Sources};
+use kit_compiler::{Findings, IncrementalCheck, Sources};
 use kit_loader::Files as _;
 use lsp_types::Url;
 
@@ -15,7 +15,7 @@ use crate::program::{Detail, Program};
 use crate::read::read;
 use crate::text::Encoding;
 
-/// Size in bytes from which a document is analysed in two steps: diagnostics first, which takes half the time, and
+/// Size in bytes from which a document is analysed in two steps: diagnostics first, incrementally, and
 /// names on request. Smaller documents take a few milliseconds, and editors request names after each change anyway.
 const LARGE: usize = 64 << 10;
 
@@ -75,6 +75,8 @@ pub(crate) struct State {
     /// Messages to show to the user with the next response.
     pub(crate) notices: Vec<String>,
     programs: BTreeMap<Url, Rc<Program>>,
+    /// Earlier checks of open documents.
+    checks: BTreeMap<Url, IncrementalCheck>,
     /// Analysis results of files that are not open, with the analysed file version.
     closed: BTreeMap<PathBuf, (Stamp, Rc<Program>)>,
     stamps: u64,
@@ -91,6 +93,7 @@ impl State {
             pages,
             folders,
             programs: BTreeMap::new(),
+            checks: BTreeMap::new(),
             closed: BTreeMap::new(),
             stamps: 0,
         }
@@ -105,12 +108,14 @@ impl State {
     /// Clears all cached results.
     pub(crate) fn forget(&mut self) {
         self.programs.clear();
+        self.checks.clear();
         self.closed.clear();
     }
 
     /// Clears the cached result of a document.
     pub(crate) fn forget_program(&mut self, url: &Url) {
         self.programs.remove(url);
+        self.checks.remove(url);
     }
 
     /// The analysis result of an open document. Repeats the analysis if a file has changed.
@@ -174,7 +179,8 @@ impl State {
         }
         let mut sources = Sources::new();
         let tracked = TrackedFiles::new(&self.open);
-        let read = read(&mut sources, document, &tracked, detail);
+        let check = (detail == Detail::Findings).then(|| self.checks.entry(document.url.clone()).or_default());
+        let read = read(&mut sources, document, &tracked, check);
         let mut urls: BTreeMap<_, _> =
             read.files.iter().filter_map(|(source, path)| Some((*source, self.url_of(path)?))).collect();
         urls.insert(read.root, document.url.clone());

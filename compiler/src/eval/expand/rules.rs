@@ -137,6 +137,7 @@ impl<'a> Evaluator<'a> {
         self.stack.extend_from_slice(base);
         let invariants = Invariants::before(u32::try_from(base.len()).unwrap_or(u32::MAX)).without(pinned);
         let outer_loop = self.begin_loop(bottom, invariants);
+        let mut changed_before = pinned;
         let named = self.checked.group(program.written_def(def)).and_then(|info| info.machine_named.as_ref());
         let is_quiet = self.is_quiet || base.iter().any(Value::has_runtime_value);
         let outer_quiet = std::mem::replace(&mut self.is_quiet, is_quiet);
@@ -155,7 +156,10 @@ impl<'a> Evaluator<'a> {
                     self.check_script_variables(name, value);
                 }
             }
-            let member_loop = (changed != pinned).then(|| self.begin_loop(bottom, invariants.without(changed)));
+            // Members that set the same fields share a cache.
+            if std::mem::replace(&mut changed_before, changed) != changed {
+                self.begin_loop(bottom, invariants.without(changed));
+            }
             for (position, value) in [(ip_at, &member.ip), (volume_at, &member.volume)] {
                 if let Some(position) = position {
                     self.stack[self.base + position] = value.clone();
@@ -174,9 +178,6 @@ impl<'a> Evaluator<'a> {
                 if !is_shared || !std::mem::replace(&mut is_checked[at], true) {
                     self.requires(kind.module, std::slice::from_ref(item), &names, Some(machine.origin));
                 }
-            }
-            if let Some(member_loop) = member_loop {
-                self.end_loop(member_loop);
             }
             for (position, _) in &member.overrides {
                 self.stack[bottom + position] = base[*position].clone();
