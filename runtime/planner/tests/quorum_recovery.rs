@@ -35,6 +35,8 @@ struct Recovery {
     version: u64,
     /// Number of requests to stop its Docker Engine. They get no answer.
     stopped: usize,
+    /// Conditions that it logged.
+    logged: Vec<Condition>,
 }
 
 impl Recovery {
@@ -59,6 +61,7 @@ impl Recovery {
             started: 0,
             version: 7,
             stopped: 0,
+            logged: Vec::new(),
         };
         it.take(Event::Tick, 0);
         it
@@ -91,6 +94,7 @@ impl Recovery {
                     }
                     Effect::StartLocalEngine { .. } => self.started += 1,
                     Effect::StopLocalEngine { .. } => self.stopped += 1,
+                    Effect::Report(report) => self.logged.extend(report.reason),
                     Effect::CommitHead { id, head, .. } => {
                         self.cluster.state = *head;
                         self.version += 1;
@@ -334,4 +338,31 @@ fn engine_stop_is_repeated_without_answer() {
     assert_eq!(it.stopped, 1, "{:?}", it.controller.blocked());
     it.observe(81, 60, &Leadership::Leader);
     assert_eq!(it.stopped, 2, "{:?}", it.controller.blocked());
+}
+
+#[test]
+fn wait_for_a_recovery_is_logged_once() {
+    let mut it = Recovery::begin();
+    it.lose_two();
+    it.observe(1, 50, &no_leader());
+    assert!(
+        matches!(it.logged[..], [Condition::NoQuorum { .. }, Condition::RecoveryPending { .. }]),
+        "{:?}",
+        it.logged
+    );
+}
+
+/// While the new manager runs, it may vote, and the Swarm may have a leader with a lease.
+#[test]
+fn loss_of_a_new_manager_restarts_the_minute() {
+    let mut it = Recovery::begin();
+    it.cluster.apply(&format!("volume {M2} free"));
+    it.cluster.inventory.machines.retain(|machine| machine.marks.address.as_str() != M2);
+    it.cluster.inventory.volumes.iter_mut().for_each(|volume| volume.formed = volume.marks.address.as_str() != M3);
+    it.observe(1, 100, &no_leader());
+    it.cluster.inventory.machines.retain(|machine| machine.marks.address.as_str() != M3);
+    it.observe(101, 58, &no_leader());
+    assert_eq!(it.created(), Vec::<&str>::new());
+    it.observe(159, 15, &no_leader());
+    assert_eq!(it.created(), [M2]);
 }

@@ -1,4 +1,4 @@
-//! Runs random schedules on both cores and prints broken invariants: `explore [RUNS] [FIRST_SEED]`.
+//! Runs random schedules on both cores and prints broken invariants: `explore [RUNS] [FIRST_SEED]`. One run also prints its timeline.
 
 #![allow(
     clippy::print_stdout,
@@ -62,6 +62,12 @@ fn main() {
             let shortest = simulator_of(*seed).shortest(run);
             let flags: Vec<String> = shortest.iter().map(ToString::to_string).collect();
             println!("seed {seed} at {} ms: {breach}\n    {}", breach.at_ms, flags.join(" "));
+            if runs == 1 {
+                for line in simulator_of(*seed).run(*seed, &shortest, 0, true).lines {
+                    let address = line.address.map(|address| format!("{address}: ")).unwrap_or_default();
+                    println!("{:>8} {} {}: {address}{}", line.at_ms, line.who, line.kind, line.what);
+                }
+            }
         }
     }
     println!("{runs} runs in {seconds} s, {} with a broken invariant {shown:?}", broken.len());

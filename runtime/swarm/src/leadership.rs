@@ -50,7 +50,7 @@ async fn ask_own_node(engine: &Engine) -> Result<String, Leadership> {
         let engine = engine.clone();
         async move { engine.ask(LOOK_PATIENCE, async |docker| docker.info().await).await }
     };
-    let info = first_answer(info).await.map_err(unanswered)?;
+    let info = first_answer(info, 2).await.map_err(unanswered)?;
     own_node(info.swarm.unwrap_or_default())
 }
 
@@ -61,11 +61,12 @@ async fn list_managers(engine: &Engine) -> Result<Vec<Node>, EngineError> {
         let options = ListNodesOptions { filters };
         async move { engine.ask(LOOK_PATIENCE, async |docker| docker.list_nodes(Some(options)).await).await }
     };
-    first_answer(managers).await
+    // At a constant interval, so that a new leader acts within a second. The list is cheap.
+    first_answer(managers, 1).await
 }
 
-/// Returns the first answer of several attempts. The time between them doubles, because Docker may finish each request.
-async fn first_answer<T, Attempt>(attempt: impl Fn() -> Attempt) -> Result<T, EngineError>
+/// Returns the first answer of several attempts. The time between them grows by `factor`, because Docker may finish each request.
+async fn first_answer<T, Attempt>(attempt: impl Fn() -> Attempt, factor: u32) -> Result<T, EngineError>
 where
     T: Send + 'static,
     Attempt: Future<Output = Result<T, EngineError>> + Send + 'static,
@@ -78,7 +79,7 @@ where
             Some(answer) = attempts.join_next() => {
                 return answer.unwrap_or_else(|error| Err(EngineError::Silent(error.to_string())));
             }
-            () = sleep(wait) => wait *= 2,
+            () = sleep(wait) => wait *= factor,
         }
     }
 }
@@ -192,14 +193,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn slow_engine_gets_few_requests() {
         let asked = AtomicU32::new(0);
-        let answer = first_answer(|| {
+        let attempt = || {
             asked.fetch_add(1, Ordering::Relaxed);
             async {
                 sleep(LOOK_PATIENCE).await;
                 Err::<(), _>(EngineError::Silent("no answer".to_owned()))
             }
-        });
-        assert!(answer.await.is_err());
+        };
+        assert!(first_answer(attempt, 2).await.is_err());
         assert_eq!(asked.into_inner(), 3);
     }
 

@@ -160,7 +160,8 @@ impl<'s> Planner<'s> {
     /// True if an operation cannot continue now: its member has no machine, and creating one fails, for example for lack of
     /// capacity. This may last for days, so other members do not wait for it.
     fn is_held_up(&self, address: &Address) -> bool {
-        self.input.observed.member(address).live().next().is_none()
+        self.input.inventory.complete
+            && self.input.observed.member(address).live().next().is_none()
             && !self.input.reconcile_state.is_unconfirmed(address)
             && !self.steps.iter().any(|step| step.address == *address)
             && self.blocked.iter().any(|blocked| blocked.address.as_ref() == Some(address))

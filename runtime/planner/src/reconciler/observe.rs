@@ -18,7 +18,7 @@ use crate::reconcile_state::ReconcileState;
 /// Maximum number of revisions that are loaded at the same time.
 const MAX_LOADS: usize = 8;
 
-/// Interval of observations without a leader: a new leader acts at once.
+/// Interval between the starts of observations without a leader: a new leader acts at once.
 const ELECTION_POLL_MS: u64 = 500;
 
 impl Reconciler {
@@ -71,7 +71,7 @@ impl Reconciler {
             self.stand_down(ControllerRole::Standby);
         }
         if !matches!(seen.leadership, Leadership::Follower(_)) {
-            self.observe_in(ELECTION_POLL_MS, now);
+            self.observe_in(ELECTION_POLL_MS.saturating_sub(now.since(seen.begun.boot_ms)), now);
         }
         // A quorum recovery needs the revisions, and could not read them any more.
         self.load_missing(now, out);

@@ -18,8 +18,8 @@ use crate::quorum::majority;
 use crate::repair::{self, LostMachine, RepairStep};
 use crate::retry::RetryTracker;
 
-/// Number of turns by which a recovery waits longer while new managers would be enough for a majority.
-const JOINING_TURNS: usize = 2;
+/// Number of turns by which a recovery waits longer while managers that join or leave would be enough for a majority.
+const UNCERTAIN_TURNS: usize = 2;
 
 /// Interval of listings without a leader. A recovery needs two, a minute apart.
 const LISTING_EVERY_MS: u64 = 5_000;
@@ -37,6 +37,8 @@ pub(super) struct QuorumLoss {
     listed_ms: Option<u64>,
     /// First complete listing with too few running managers.
     short_ms: Option<u64>,
+    /// True if managers that join or leave would have been enough for a majority in the last such listing.
+    was_uncertain: bool,
     /// Managers without any listed machine, and the first listing without one.
     absent_ms: BTreeMap<Address, u64>,
     /// Requests of the recovery.
@@ -106,6 +108,10 @@ impl Reconciler {
         self.quorum_loss.no_leader_ms.get_or_insert(seen.begun.boot_ms);
         self.quorum_loss.leaderless_ms.get_or_insert(seen.begun.boot_ms);
         self.quorum_loss.followed_ms = None;
+        // Between two listings, the condition of the last one stays.
+        if seen.inventory.is_none() && !self.reported.is_empty() {
+            return;
+        }
         if let Err(condition) = self.recover(seen, why, now, out) {
             if !matches!(condition, Condition::PartialListing | Condition::ListingFailed { .. }) {
                 self.end_recovery();
@@ -136,11 +142,25 @@ impl Reconciler {
         let spec = self.with_removed_voters(&state, &spec, &inventory).unwrap_or(spec);
         let managers = spec.leader_group().map(|group| group.members.as_slice()).unwrap_or_default();
         self.quorum_loss.note_absent(managers, &inventory);
-        let Some(mut turn) = self.recovery_turn(&state, &spec, &inventory) else {
+        // Only the last leader knows if a manager that is being removed still votes.
+        let turn = [true, false]
+            .into_iter()
+            .find_map(|leavers_vote| self.recovery_turn(&state, &spec, &inventory, leavers_vote));
+        let Some((mut turn, is_uncertain)) = turn else {
             self.quorum_loss.short_ms = None;
             self.start_engine(now, out);
             return Err(no_quorum());
         };
+        if is_uncertain {
+            turn += UNCERTAIN_TURNS;
+        }
+        if std::mem::replace(&mut self.quorum_loss.was_uncertain, is_uncertain)
+            && !is_uncertain
+            && self.role != ControllerRole::Recovering
+        {
+            // The Swarm may have had a quorum until now.
+            self.quorum_loss.short_ms = None;
+        }
         if is_outdated(managers, &inventory, state.epoch) {
             // Controllers with a later cluster state go first.
             turn += managers.len();
@@ -306,8 +326,14 @@ impl Reconciler {
     }
 
     /// Returns this controller's turn if fewer managers run than a majority of the voters. Voters are the members with a formed volume,
-    /// and this one, which read the cluster state in the Swarm.
-    fn recovery_turn(&self, state: &ClusterState, spec: &Spec, inventory: &Inventory) -> Option<usize> {
+    /// and this one, which read the cluster state in the Swarm. Also returns true if the other managers would be enough for a majority.
+    fn recovery_turn(
+        &self,
+        state: &ClusterState,
+        spec: &Spec,
+        inventory: &Inventory,
+        leavers_vote: bool,
+    ) -> Option<(usize, bool)> {
         let group = spec.leader_group()?;
         let me = &self.identity.member;
         let swarm = SwarmView::default();
@@ -317,7 +343,8 @@ impl Reconciler {
             let is_formed = inventory.volume_of(address).is_some_and(|volume| volume.formed);
             // A member that joins as a new node has no vote before its machine runs.
             let rejoins = state.approvals.contains(&Approval::Rejoin(address.clone())) && !may_run(address);
-            (is_formed || address == me) && !rejoins && !self.has_left(state, address)
+            let leaves = state.operations.get(address).is_some_and(|operation| operation.kind == OperationKind::Remove);
+            (is_formed || address == me) && !rejoins && !self.has_left(state, address) && (leavers_vote || !leaves)
         };
         let (voters, others): (Vec<_>, Vec<_>) = group.members.iter().partition(|address| votes(address));
         let running: Vec<_> = voters.iter().filter(|address| may_run(address)).collect();
@@ -325,10 +352,9 @@ impl Reconciler {
         if voters.is_empty() || running.len() >= needed {
             return None;
         }
-        // If one of the others has joined, no recovery is needed.
-        let joining = others.iter().filter(|address| may_run(address)).count();
-        let waits = if running.len() + joining >= needed { JOINING_TURNS } else { 0 };
-        Some(running.iter().position(|address| **address == me)? + waits)
+        // If one of the others votes, no recovery is needed.
+        let others = others.iter().filter(|address| may_run(address)).count();
+        Some((running.iter().position(|address| **address == me)?, running.len() + others >= needed))
     }
 }
 
