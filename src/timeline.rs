@@ -71,7 +71,7 @@ impl<'a> Page<'a> {
             let style = match (line.kind.as_str(), line.level) {
                 ("broken", _) | (_, Level::Error) => "1;31",
                 (_, Level::Warn) => "33",
-                ("stands" | "whole" | "converged", _) => "32",
+                ("ready" | "whole" | "converged", _) => "32",
                 _ if line.who == Who::Fault => "31",
                 ("leader", _) => "36",
                 _ => "",

@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_update_must_name_the_version_that_stands_and_versions_never_repeat() {
+    async fn update_needs_the_current_version() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
         assert_eq!(store.head().await.unwrap(), None);

@@ -579,7 +579,7 @@ mod tests {
     }
 
     #[test]
-    fn a_way_stands_until_it_is_dropped() {
+    fn tunnel_stays_open_until_it_is_dropped() {
         let way = opened("[ \"$1\" = admin@m1 ] && ln -s \"$far\" \"$near\" && exec sh -c \"$2\"", 5_000).unwrap();
         assert_eq!(way.to(), "ssh://admin@m1/run/d.sock");
         let socket = way.engine().socket().to_owned();

@@ -295,9 +295,9 @@ impl<'s> Adopting<'s> {
         let of_it = filter("resource-id", [id.to_owned()]);
         let asked = self.connection.asks.describe_tags().filters(of_it).send().await;
         let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
-        let stands = |mark: &Tag| there.tags().iter().any(|tag| tag.key() == mark.key() && tag.value() == mark.value());
+        let is_set = |mark: &Tag| there.tags().iter().any(|tag| tag.key() == mark.key() && tag.value() == mark.value());
         // The name stays.
-        marks.retain(|mark| mark.key() != Some(tags::NAME) && !stands(mark));
+        marks.retain(|mark| mark.key() != Some(tags::NAME) && !is_set(mark));
         if marks.is_empty() {
             return Ok(());
         }

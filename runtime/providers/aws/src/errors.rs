@@ -256,7 +256,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_code_stands_in_the_table_once() {
+    fn each_code_is_in_the_table_once() {
         let mut codes: Vec<&str> = CODES.iter().map(|(code, ..)| *code).collect();
         codes.sort_unstable();
         let all = codes.len();

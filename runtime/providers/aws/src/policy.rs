@@ -450,10 +450,10 @@ pub(crate) fn says_all(policy: &Value, wanted: &Value) -> bool {
 /// Merges `wanted` into `policy`. Everything else that `policy` allows stays, in the same statements and in others.
 pub(crate) fn completed(policy: Option<Value>, wanted: Value) -> Value {
     const STATEMENTS: &str = "Statement";
-    let Some(stands) = policy.as_ref().and_then(|policy| policy[STATEMENTS].as_array()) else { return wanted };
+    let Some(existing) = policy.as_ref().and_then(|policy| policy[STATEMENTS].as_array()) else { return wanted };
     let mut whole = wanted;
     let Some(statements) = whole[STATEMENTS].as_array_mut() else { return whole };
-    for former in stands {
+    for former in existing {
         match statements.iter_mut().find(|statement| statement["Sid"] == former["Sid"]) {
             None => statements.push(former.clone()),
             Some(statement) => {

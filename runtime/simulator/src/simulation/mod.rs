@@ -254,7 +254,7 @@ impl Simulation {
     /// Records that the cluster is ready for the first time.
     pub(crate) fn note_ready(&mut self) {
         self.ready_ms = Some(self.at_ms);
-        self.log(Who::Swarm, "stands", None, || "the cluster is ready".to_owned());
+        self.log(Who::Swarm, "ready", None, || "the cluster is ready".to_owned());
     }
 
     fn log(&mut self, who: Who, kind: &str, address: Option<&Address>, what: impl FnOnce() -> String) {
