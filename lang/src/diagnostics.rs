@@ -46,7 +46,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
             }
             match expected {
                 Expected::Equals if own == "{" => {
-                    diagnostic.with_help("add `=` before `{`").with_fix(span(start, start), "= ", true)
+                    diagnostic.with_help("a field is `name = { … }`, and a member is `member name { … }`")
                 }
                 Expected::Value | Expected::Equals => with_hint(diagnostic, text, start, end, span),
                 Expected::Comma if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
