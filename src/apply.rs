@@ -15,14 +15,14 @@ use kit_runtime::{
     OperatorError, Progress as _, Revision, ThisMachine,
 };
 
-use crate::cluster::{Place, block_on};
-use crate::committed::{Keep, Served};
+use crate::cluster::{ClusterArgs, block_on};
+use crate::committed::{CompiledForCluster, Keep};
 use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::formats::Format;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::log::{LogOptions, LoggedEvents};
 use crate::progress::ProgressLine;
 use crate::status_server::{Listen, Listener, serve};
@@ -60,10 +60,10 @@ pub(crate) struct Apply {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     #[command(flatten)]
     keep: Keep,
@@ -82,7 +82,7 @@ pub(crate) struct Apply {
 
     /// Run only the controller of this manager, such as managers.m1
     #[arg(long = "as", value_name = "MEMBER", requires = "watch")]
-    replica: Option<String>,
+    controller: Option<String>,
 
     #[command(flatten)]
     listen: Listen,
@@ -116,13 +116,13 @@ impl Apply {
     pub(crate) fn of_file(file: PathBuf, yes: bool) -> Self {
         Self {
             file: Some(file),
-            given: Given::default(),
-            place: Place::default(),
+            given: InputArgs::default(),
+            place: ClusterArgs::default(),
             keep: Keep::default(),
             yes,
             allow_outage: false,
             watch: false,
-            replica: None,
+            controller: None,
             listen: Listen::default(),
             no_follow: false,
             timeout: duration(TIMEOUT).unwrap_or_default(),
@@ -145,8 +145,8 @@ impl Apply {
             // Before the confirmation prompt.
             self.place.check_pace(&served.graph, pace)?;
         }
-        match &self.replica {
-            Some(member) => self.be_replica(&served.graph, &revision, member, listener),
+        match &self.controller {
+            Some(member) => self.run_controller(&served.graph, &revision, member, listener),
             None => {
                 let exit = self.converge(&served, &revision, listener, console)?;
                 if matches!(self.format, Format::Human) {
@@ -170,7 +170,7 @@ impl Apply {
     }
 
     /// Runs the controller of one manager until this process ends.
-    fn be_replica(
+    fn run_controller(
         &self,
         graph: &Graph,
         revision: &Revision,
@@ -203,7 +203,7 @@ impl Apply {
     fn watch_here(&self, listener: Option<Listener>) -> Result<Exit, Failure> {
         let machine = ThisMachine::new(BOOT_DOCUMENT);
         let member = machine.made_as()?.address;
-        if let Some(other) = self.replica.as_ref().filter(|other| **other != member.as_str()) {
+        if let Some(other) = self.controller.as_ref().filter(|other| **other != member.as_str()) {
             return Err(runs_there(&Address::from(other.as_str())).with_help(format!("this machine is {member}")));
         }
         let engine = remote::engine_of_this_machine()?;
@@ -230,10 +230,10 @@ impl Apply {
             };
             backend.keep_given(&machine).await?;
             let spec = Revision::of(&graph)?.spec;
-            let desk = backend.ticket_desk(&machine, &graph, events(self.format))?;
-            let desk = tokio::spawn(desk.run());
+            let join_service = backend.ticket_desk(&machine, &graph, events(self.format))?;
+            let join_service = tokio::spawn(join_service.run());
             let ended = self.replicate(&Operator::new(Arc::new(backend)), member, &spec, listener).await;
-            desk.abort();
+            join_service.abort();
             ended
         })
     }
@@ -276,7 +276,7 @@ impl Apply {
     /// Shows the plan, prompts, creates the cluster or commits the change, and waits until it is up to date.
     fn converge(
         &self,
-        served: &Served,
+        served: &CompiledForCluster,
         revision: &Revision,
         listener: Option<Listener>,
         console: &mut Console,
@@ -340,23 +340,23 @@ impl Apply {
             }
             let work = pin!(async {
                 begin(&operator, revision, planned.restarts, self.timeout, &shown).await?;
-                let head = operator.head(&revision.spec, self.timeout, &*shown).await?;
+                let cluster_state = operator.cluster_state(&revision.spec, self.timeout, &*shown).await?;
                 self.place.share_key(&operator).await?;
                 operator.keep_secrets(&revision.spec, &self.place.secrets()).await?;
                 if changes || self.yes {
                     renew_rights(&operator, revision, &shown).await;
                 }
-                if head.value.revision != revision.spec.revision {
+                if cluster_state.value.revision != revision.spec.revision {
                     // The plan was shown for this base. The commit fails if another revision was committed since.
                     let base = match &planned.base {
                         Some(base) => base.clone(),
-                        None if planned.restarts => head.value.revision.clone(),
+                        None if planned.restarts => cluster_state.value.revision.clone(),
                         None => operator.backend.beginning(revision)?.spec.revision.clone(),
                     };
-                    let committed = if base == head.value.revision || planned.base.is_some() {
+                    let committed = if base == cluster_state.value.revision || planned.base.is_some() {
                         operator.commit(&base, revision, &*shown).await.map(|_| ())
                     } else {
-                        Err(operator.formed_meanwhile(&head.value.revision))
+                        Err(operator.formed_meanwhile(&cluster_state.value.revision))
                     };
                     match committed {
                         Ok(_) => {
@@ -370,7 +370,7 @@ impl Apply {
                         Err(error) => return Err(error),
                     }
                 } else {
-                    operator.remember(&head, Some(&revision.bytes)).await;
+                    operator.remember(&cluster_state, Some(&revision.bytes)).await;
                     operator.update_resources(&revision.spec, &revision.spec, &*shown).await?;
                 }
                 if self.allow_outage {
@@ -428,7 +428,7 @@ impl Apply {
                 return ended.map(|()| Exit::Fine);
             }
             hosted.stop().await;
-            if self.watch && self.listen.is_wanted() && operator.backend.has_replicas_elsewhere() {
+            if self.watch && self.listen.is_wanted() && operator.backend.has_remote_controllers() {
                 // The controllers run on the managers. This process only serves the status page.
                 tokio::select! {
                     () = interrupt::received() => {}
@@ -549,18 +549,19 @@ impl Apply {
     async fn others_run(&self, members: &[Address], operator: &Operator, spec: &Spec) -> Result<bool, Failure> {
         let report = operator.report(Some(spec)).await?;
         let ours = std::process::id();
-        let others = report.replicas.iter().filter(|replica| replica.runs && replica.process != ours);
-        let theirs: Vec<&Address> = others.map(|replica| &replica.member).collect();
+        let others = report.controllers.iter().filter(|controller| controller.runs && controller.process != ours);
+        let theirs: Vec<&Address> = others.map(|controller| &controller.member).collect();
         Ok(members.iter().all(|member| theirs.contains(&member)))
     }
 
     /// Warns if no controller repairs the cluster after this process ends.
     async fn say_who_goes_on(&self, operator: &Operator, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
-        if operator.backend.has_replicas_elsewhere() {
+        if operator.backend.has_remote_controllers() {
             return Ok(());
         }
         let report = operator.report(Some(spec)).await?;
-        let others = report.replicas.iter().any(|replica| replica.runs && replica.process != std::process::id());
+        let others =
+            report.controllers.iter().any(|controller| controller.runs && controller.process != std::process::id());
         if !others {
             // An error on standard error has nowhere to be reported.
             let command = self.place.complete(commit::WATCH, &report.cluster, self.file.as_deref());
@@ -626,7 +627,7 @@ async fn begin(
     timeout: Duration,
     shown: &ProgressLine,
 ) -> Result<(), OperatorError> {
-    operator.begin(revision, timeout, shown).await?;
+    operator.bootstrap(revision, timeout, shown).await?;
     if restarts {
         operator.restart(&revision.spec, shown).await?;
     }

@@ -13,7 +13,7 @@ use crate::failure::Failure;
 use crate::find_files::files_of;
 use crate::findings::Findings;
 use crate::formats::Reporting;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::{codes, files, fix, shell_check};
 
 /// Find all errors in a file, without a network
@@ -49,7 +49,7 @@ pub(crate) struct Check {
     fix: bool,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 
     /// Also check the syntax of shell scripts in the files (sh -n)
     #[arg(long)]

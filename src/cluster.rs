@@ -13,7 +13,7 @@ use crate::committed::{Committed, Keep};
 use crate::compile::{FileCluster, Input};
 use crate::console::Console;
 use crate::failure::{CodedFailure, Failure};
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::remote::{ThroughManager, aside};
 use crate::{codes, files};
 
@@ -33,7 +33,7 @@ pub(crate) fn kept_by_default() -> PathBuf {
 
 /// Options that select a cluster and how to reach it.
 #[derive(Debug, Args)]
-pub(crate) struct Place {
+pub(crate) struct ClusterArgs {
     /// Select a cluster by name, if this machine has several
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
@@ -67,20 +67,20 @@ pub(crate) struct AnyCluster {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 }
 
-impl Default for Place {
+impl Default for ClusterArgs {
     fn default() -> Self {
         let (new_key, secrets, manager) = Default::default();
         Self { cluster: None, state_dir: kept_by_default(), new_key, secrets, via: None, manager }
     }
 }
 
-impl Place {
+impl ClusterArgs {
     /// Returns the operator for the cluster of `graph`. Creates the cluster's state on this machine if it is missing.
     pub(crate) fn make(&self, graph: &Graph) -> Result<Operator, Failure> {
         self.same(&graph.cluster.name)?;
@@ -198,8 +198,9 @@ impl Place {
         if let Some(provider) = &file.provider {
             let known = self.at(&Cluster { name: name.clone(), provider: provider.clone(), leader: None })?;
             // The hosts that were applied last come first: the file's may depend on committed parameters.
-            let exists =
-                |it: &Operator| aside(|| block_on(async { Ok(it.anchor().await?) })).is_ok_and(|it| it.is_some());
+            let exists = |it: &Operator| {
+                aside(|| block_on(async { Ok(it.cluster_claim().await?) })).is_ok_and(|it| it.is_some())
+            };
             let is_known =
                 |graph| !kit_runtime::has_other_hosts(graph, &self.state_dir) && known.as_ref().is_some_and(exists);
             return match &file.graph {
@@ -288,7 +289,7 @@ impl Place {
 
     /// Returns the operator that connects through a manager: the one in `--via`, or this machine if it is a manager.
     pub(crate) fn manager(&self) -> Result<Option<Operator>, Failure> {
-        self.manager.look(self.via.as_deref(), self.cluster.as_deref())
+        self.manager.observe(self.via.as_deref(), self.cluster.as_deref())
     }
 
     fn no_way_into_a_simulation(&self) -> Result<(), Failure> {
@@ -417,7 +418,7 @@ impl AnyCluster {
     }
 
     /// Returns the options that select the cluster.
-    pub(crate) fn place(&self) -> &Place {
+    pub(crate) fn place(&self) -> &ClusterArgs {
         &self.place
     }
 

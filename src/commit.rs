@@ -7,7 +7,7 @@ use kit_lang::Code;
 use kit_model::{RevisionId, Spec};
 use kit_runtime::{Operator, Revision};
 
-use crate::cluster::{Place, block_on};
+use crate::cluster::{ClusterArgs, block_on};
 use crate::committed::Keep;
 use crate::compile::Input;
 use crate::console::Console;
@@ -30,7 +30,7 @@ pub(crate) struct Commit {
     pub(crate) input: Input,
 
     #[command(flatten)]
-    pub(crate) place: Place,
+    pub(crate) place: ClusterArgs,
 
     #[command(flatten)]
     pub(crate) keep: Keep,
@@ -115,7 +115,7 @@ pub(crate) async fn renew_rights(operator: &Operator, spec: &Spec) -> Option<Str
 pub(crate) fn warn_if_on_hold(
     operator: &Operator,
     paused: Option<&str>,
-    place: &Place,
+    place: &ClusterArgs,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let report = block_on(async { Ok(operator.report(None).await?) })?;

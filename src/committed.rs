@@ -59,7 +59,7 @@ impl Committed {
 
 /// A compiled file with its inputs, for a change of its cluster.
 #[derive(Debug)]
-pub(crate) struct Served {
+pub(crate) struct CompiledForCluster {
     pub(crate) graph: Graph,
     /// The values of the file's parameters.
     pub(crate) parameters: Vec<ParameterSource>,
@@ -101,12 +101,16 @@ impl ParameterSource {
     }
 }
 
-impl Served {
+impl CompiledForCluster {
     /// Records the given parameters in the graph.
-    pub(crate) fn new(graph: Graph, parameters: Vec<ParameterSource>, committed: Option<&Committed>) -> Served {
+    pub(crate) fn new(
+        graph: Graph,
+        parameters: Vec<ParameterSource>,
+        committed: Option<&Committed>,
+    ) -> CompiledForCluster {
         let given = parameters.iter().filter(|one| one.from != ValueFrom::Default);
         let given: Properties = given.map(|one| (one.name.clone(), one.value.clone())).collect();
-        Served {
+        CompiledForCluster {
             graph: graph.with_parameters(given),
             parameters,
             kept_from: committed.map(|committed| committed.revision.clone()),

@@ -11,15 +11,15 @@ use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
 use serde::Serialize;
 
-use crate::cluster::Place;
-use crate::committed::{Keep, ParameterSource, Served};
+use crate::cluster::ClusterArgs;
+use crate::committed::{CompiledForCluster, Keep, ParameterSource};
 use crate::console::Console;
-use crate::data_sources::{Asked, Asker, PLACEHOLDER};
+use crate::data_sources::{Asked, DataSourceResolver, PLACEHOLDER};
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::findings::Findings;
 use crate::formats::Reporting;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::printable::printable;
 use crate::{cluster, codes, files, formats};
 
@@ -55,12 +55,12 @@ pub(crate) struct Input {
     file: PathBuf,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 }
 
 impl Input {
     /// Combines a file with its inputs.
-    pub(crate) fn new(file: PathBuf, given: Given) -> Input {
+    pub(crate) fn new(file: PathBuf, given: InputArgs) -> Input {
         Input { file, given }
     }
 
@@ -71,14 +71,14 @@ impl Input {
 
     /// Compiles the file. Prints all diagnostics.
     pub(crate) fn graph(&self, console: &mut Console) -> Result<Graph, Failure> {
-        let mut asker = Asker::new(&self.file, &cluster::kept_by_default());
+        let mut asker = DataSourceResolver::new(&self.file, &cluster::kept_by_default());
         Ok(self.built(&mut asker, console)?.graph)
     }
 
     /// Compiles the file without a network. Also returns the source of each data source's answer; those that need a network get
     /// placeholders.
     pub(crate) fn offline_graph(&self, console: &mut Console) -> Result<(Graph, BTreeMap<String, Asked>), Failure> {
-        let mut asker = Asker::new(&self.file, &cluster::kept_by_default()).offline();
+        let mut asker = DataSourceResolver::new(&self.file, &cluster::kept_by_default()).offline();
         let graph = self.built(&mut asker, console)?.graph;
         let asked = asker.into_asked();
         let open = asked.iter().filter(|(_, asked)| asked.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
@@ -96,7 +96,7 @@ impl Input {
     /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and those that the template can ask for.
     #[cfg(feature = "aws")]
     pub(crate) fn stack(&self, console: &mut Console) -> Result<(Graph, Vec<kit_aws::StackParameter>), Failure> {
-        let asker = || Asker::new(&self.file, &cluster::kept_by_default());
+        let asker = || DataSourceResolver::new(&self.file, &cluster::kept_by_default());
         let Built { graph, parameters, .. } = self.built(&mut asker(), console)?;
         let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
         let schema: serde_json::Value = schema.unwrap_or_default();
@@ -134,7 +134,12 @@ impl Input {
 
     /// Compiles the file for a change of its cluster. Values of the committed revision are kept, except as `keep` says. An unsupported
     /// provider is reported first, before missing parameters.
-    pub(crate) fn served(&self, place: &Place, keep: &Keep, console: &mut Console) -> Result<Served, Failure> {
+    pub(crate) fn served(
+        &self,
+        place: &ClusterArgs,
+        keep: &Keep,
+        console: &mut Console,
+    ) -> Result<CompiledForCluster, Failure> {
         let mut findings = Findings::default();
         let served = self.serve(place, keep, &mut findings);
         if !findings.diagnostics.is_empty() {
@@ -144,13 +149,13 @@ impl Input {
     }
 
     /// Same as `served`, but prints nothing and returns none on errors.
-    pub(crate) fn served_in_silence(&self, place: &Place) -> Option<Served> {
+    pub(crate) fn served_in_silence(&self, place: &ClusterArgs) -> Option<CompiledForCluster> {
         self.serve(place, &Keep::default(), &mut Findings::default()).ok().flatten()
     }
 
     /// Queries the data sources of `served` again. Returns those whose answer differs from the committed one. A data source that does
     /// not answer now is left out.
-    pub(crate) fn new_answers(&self, place: &Place, keep: &Keep, served: &Served) -> Vec<NewAnswer> {
+    pub(crate) fn new_answers(&self, place: &ClusterArgs, keep: &Keep, served: &CompiledForCluster) -> Vec<NewAnswer> {
         if keep.refresh || served.graph.lookups.keys().all(|key| !key.contains('.')) {
             return Vec::new();
         }
@@ -164,12 +169,17 @@ impl Input {
         differs.collect()
     }
 
-    fn serve(&self, place: &Place, keep: &Keep, findings: &mut Findings) -> Result<Option<Served>, Failure> {
+    fn serve(
+        &self,
+        place: &ClusterArgs,
+        keep: &Keep,
+        findings: &mut Findings,
+    ) -> Result<Option<CompiledForCluster>, Failure> {
         if let Some(provider) = self.provider() {
             place.serve(&provider)?;
         }
         let Some((root, mut inputs)) = self.read(findings) else { return Ok(None) };
-        let mut asker = Asker::new(&self.file, place.clusters());
+        let mut asker = DataSourceResolver::new(&self.file, place.clusters());
         let committed = place.committed(&identify(root, &inputs, &mut findings.sources, &mut asker))?;
         let mut kept = BTreeMap::new();
         if let Some(committed) = &committed {
@@ -182,7 +192,7 @@ impl Input {
                 kept.extend(text.map(|text| (text, name)));
             }
         }
-        let built = self.work_out(root, inputs, findings, &mut asker);
+        let built = self.compile_with_lookups(root, inputs, findings, &mut asker);
         for found in &mut findings.diagnostics {
             let Some(name) = kept.get(&found.span.source) else { continue };
             found.help = Some(match found.help.take().filter(|_| found.span.start == 0) {
@@ -194,21 +204,21 @@ impl Input {
         let Some(built) = built else { return Ok(None) };
         let parameters =
             built.parameters.into_iter().map(|one| ParameterSource::new(one, committed.as_ref())).collect();
-        let mut served = Served::new(built.graph, parameters, committed.as_ref());
+        let mut served = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
         served.must_know(&keep.unset, committed.as_ref())?;
         served.graph = place.with_fingerprints(served.graph, &built.secrets, committed.as_ref())?;
         Ok(Some(served))
     }
 
     /// Returns the cluster that the file defines, as far as the given parameters determine it. Ignores other errors in the file.
-    pub(crate) fn cluster(&self, place: &Place, console: &mut Console) -> Result<FileCluster, Failure> {
+    pub(crate) fn cluster(&self, place: &ClusterArgs, console: &mut Console) -> Result<FileCluster, Failure> {
         let mut findings = Findings::default();
         let Some(root) = files::load_program(&self.file, &mut findings) else {
             formats::show(&findings, console);
             return Err(Failure::Reported);
         };
         let (inputs, _) = self.given.read(&mut findings.sources);
-        Ok(identify(root, &inputs, &mut findings.sources, &mut Asker::new(&self.file, place.clusters())))
+        Ok(identify(root, &inputs, &mut findings.sources, &mut DataSourceResolver::new(&self.file, place.clusters())))
     }
 
     /// Returns the declaration of the parameter or `let` called `name`.
@@ -260,7 +270,7 @@ impl Input {
     }
 
     /// Compiles the file. Prints all diagnostics.
-    fn built(&self, asker: &mut Asker, console: &mut Console) -> Result<Built, Failure> {
+    fn built(&self, asker: &mut DataSourceResolver, console: &mut Console) -> Result<Built, Failure> {
         let mut findings = Findings::default();
         let built = self.compile(&mut findings, asker);
         if !findings.diagnostics.is_empty() {
@@ -269,9 +279,9 @@ impl Input {
         built.ok_or(Failure::Reported)
     }
 
-    fn compile(&self, findings: &mut Findings, asker: &mut Asker) -> Option<Built> {
+    fn compile(&self, findings: &mut Findings, asker: &mut DataSourceResolver) -> Option<Built> {
         let (root, inputs) = self.read(findings)?;
-        self.work_out(root, inputs, findings, asker)
+        self.compile_with_lookups(root, inputs, findings, asker)
     }
 
     /// Reads the file and its inputs. None if either has errors.
@@ -290,12 +300,12 @@ impl Input {
         Some((root, inputs))
     }
 
-    fn work_out(
+    fn compile_with_lookups(
         &self,
         root: SourceId,
         mut inputs: Inputs,
         findings: &mut Findings,
-        asker: &mut Asker,
+        asker: &mut DataSourceResolver,
     ) -> Option<Built> {
         // One more than the rounds: the last iteration ends with a graph or an error.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
@@ -328,7 +338,7 @@ impl Input {
 }
 
 /// Returns the cluster that a file defines. Settings of the provider may need data sources; without answers only the name is returned.
-fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, asker: &mut Asker) -> FileCluster {
+fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, asker: &mut DataSourceResolver) -> FileCluster {
     let mut inputs = inputs.clone();
     let mut identity = kit_compiler::identify(sources, root, &inputs);
     for _ in 0..MAX_LOOKUP_ROUNDS {
@@ -343,7 +353,12 @@ fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, asker: &mut 
 }
 
 /// Compiles a file without reporting its errors.
-fn graph_in_silence(root: SourceId, mut inputs: Inputs, sources: &mut Sources, asker: &mut Asker) -> Option<Graph> {
+fn graph_in_silence(
+    root: SourceId,
+    mut inputs: Inputs,
+    sources: &mut Sources,
+    asker: &mut DataSourceResolver,
+) -> Option<Graph> {
     for _ in 0..=MAX_LOOKUP_ROUNDS {
         match kit_compiler::compile(sources, root, &inputs) {
             Step::Done(compiled) => return Some(compiled.graph),
@@ -446,7 +461,7 @@ impl Compile {
     }
 
     fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
-        let mut asker = Asker::new(&self.input.file, &cluster::kept_by_default());
+        let mut asker = DataSourceResolver::new(&self.input.file, &cluster::kept_by_default());
         let Built { graph, bytes, root, .. } = self.input.compile(findings, &mut asker)?;
         let bytes = if self.pretty { graph.to_pretty_string().into_bytes() } else { bytes };
         // The process ends soon; freeing a large graph would only cost time.

@@ -47,7 +47,7 @@ const OFFLINE: [&str; 5] = ["env", "file", "sim", "terraform", "vars"];
 pub(crate) const PLACEHOLDER: &str = "a placeholder";
 
 /// Queries the data sources that this machine can reach.
-pub(crate) struct Asker {
+pub(crate) struct DataSourceResolver {
     sources: Vec<Arc<dyn MetadataSource>>,
     unknown: Unknown,
     /// Committed revision and its answers, which are not queried again.
@@ -55,11 +55,11 @@ pub(crate) struct Asker {
     asked: BTreeMap<String, Asked>,
 }
 
-impl Asker {
+impl DataSourceResolver {
     /// Creates the sources for the file at `file`. `clusters` is the directory for the state of clusters.
-    pub(crate) fn new(file: &Path, clusters: &Path) -> Asker {
+    pub(crate) fn new(file: &Path, clusters: &Path) -> DataSourceResolver {
         let directory = file.parent().unwrap_or(Path::new(""));
-        Asker {
+        DataSourceResolver {
             sources: vec![
                 #[cfg(feature = "aws")]
                 Arc::new(kit_aws::AwsSource),
@@ -78,14 +78,14 @@ impl Asker {
     }
 
     /// Queries only sources that need no network. All others get placeholders.
-    pub(crate) fn offline(mut self) -> Asker {
+    pub(crate) fn offline(mut self) -> DataSourceResolver {
         self.sources.retain(|source| OFFLINE.contains(&source.name()));
-        Asker { unknown: Unknown::Placeholder, ..self }
+        DataSourceResolver { unknown: Unknown::Placeholder, ..self }
     }
 
     /// Keeps these answers of the committed revision, for a change of a cluster.
-    pub(crate) fn keeping(self, revision: String, answers: BTreeMap<String, Value>) -> Asker {
-        Asker { fixed: (revision, answers), ..self }
+    pub(crate) fn keeping(self, revision: String, answers: BTreeMap<String, Value>) -> DataSourceResolver {
+        DataSourceResolver { fixed: (revision, answers), ..self }
     }
 
     /// Records that a snapshot contains these answers.
@@ -205,7 +205,7 @@ fn no_answer(lookup: &Lookup, message: String, help: Option<String>) -> Diagnost
 
 /// Queries a round of data sources for tests. Only the simulated cloud is available, because its answers are reproducible.
 pub(crate) fn answer(lookups: &[Lookup]) -> Answers {
-    let mut asker = Asker::new(Path::new(""), Path::new(""));
+    let mut asker = DataSourceResolver::new(Path::new(""), Path::new(""));
     asker.sources.retain(|source| source.name() == "sim");
     asker.unknown = Unknown::OfATest;
     asker.answer(lookups)

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use kit_model::{Address, Availability};
 
-use crate::cluster::{Place, block_on, instead_of_file};
+use crate::cluster::{ClusterArgs, block_on, instead_of_file};
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -32,7 +32,7 @@ pub(crate) struct Drain {
     timeout: Duration,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 }
 
 impl Drain {

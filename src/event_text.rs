@@ -45,7 +45,7 @@ pub(crate) fn line(event: &EventRecord, color: bool) -> String {
     let report = &event.report;
     let line = Line {
         wall_ms: event.wall_ms,
-        member: event.replica.as_ref().map(|member| member.as_str()),
+        member: event.controller.as_ref().map(|member| member.as_str()),
         kind: &report.kind,
         address: report.address.as_ref().map(|address| address.as_str()),
         message: &report.message,

@@ -38,7 +38,7 @@ pub(crate) struct Events {
 }
 
 /// Interval between reads of local logs with `--follow`.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Interval between reads of logs on other machines, which are copied each time.
 const LOOK_ELSEWHERE_EVERY: Duration = Duration::from_secs(2);
@@ -50,7 +50,7 @@ impl Events {
         let backend = &operator.backend;
         let elsewhere = backend.looks_elsewhere();
         if !elsewhere
-            && backend.has_replicas_elsewhere()
+            && backend.has_remote_controllers()
             && !backend.goes_through().is_some_and(|manager| backend.hosts(manager))
         {
             let why = "each manager keeps its own events, and this machine cannot reach the managers";
@@ -107,7 +107,7 @@ impl Events {
             let ended = block_on(async {
                 tokio::select! {
                     () = interrupt::received() => Ok(true),
-                    () = tokio::time::sleep(if elsewhere { LOOK_ELSEWHERE_EVERY } else { LOOK_EVERY }) => Ok(false),
+                    () = tokio::time::sleep(if elsewhere { LOOK_ELSEWHERE_EVERY } else { POLL_INTERVAL }) => Ok(false),
                 }
             })?;
             if ended {

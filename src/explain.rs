@@ -13,7 +13,7 @@ use crate::console::Console;
 use crate::data_sources::Asked;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::printable::printable;
 
 /// Explain an error code, or show where a value in a file comes from
@@ -33,7 +33,7 @@ pub(crate) struct Explain {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 }
 
 impl Explain {

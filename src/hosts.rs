@@ -7,7 +7,7 @@ use kit_lang::Code;
 use kit_model::{Address, MachineId, MachineState, Spec};
 use kit_runtime::{Operator, OperatorError, SshLogin};
 
-use crate::cluster::{Place, block_on};
+use crate::cluster::{ClusterArgs, block_on};
 use crate::failure::Failure;
 use crate::remote::engine_of_this_machine;
 
@@ -39,7 +39,7 @@ pub(crate) enum Access {
 
 impl Hosts {
     /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user of `--via`.
-    pub(crate) fn of(operator: &Operator, place: &Place, user: Option<&str>) -> Result<Self, Failure> {
+    pub(crate) fn of(operator: &Operator, place: &ClusterArgs, user: Option<&str>) -> Result<Self, Failure> {
         let view = block_on(async { Ok(operator.view(None).await?) })?;
         let spec = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
@@ -52,14 +52,16 @@ impl Hosts {
                     None => format!("unix://{}", engine_of_this_machine()?.socket().display()),
                 })
             }
-            Err(_) if inventory.machines.iter().any(|it| operator.backend.login(&it.marks.address).is_some()) => None,
+            Err(_) if inventory.machines.iter().any(|it| operator.backend.login(&it.ownership.address).is_some()) => {
+                None
+            }
             Err(why) if !operator.backend.sees_no_swarm() => return Err(why.clone().into()),
             _ => None,
         };
         let mut running = Vec::new();
         for machine in inventory.machines {
             let (MachineState::Running, Some(ip)) = (machine.state, machine.ip) else { continue };
-            let address = machine.marks.address;
+            let address = machine.ownership.address;
             let access = match engine.clone() {
                 Some(engine) => Access::Container { id: machine.id.to_string(), engine },
                 None => {

@@ -104,10 +104,10 @@ fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     let uid = kit_runtime::random_uid().map_err(|error| refused(error.to_string()))?;
     crate::cluster::block_on(async {
         let made = async {
-            if provider.anchor(&spec.cluster).await?.is_none() {
-                provider.claim_anchor(&spec.cluster, uid).await?;
+            if provider.cluster_claim(&spec.cluster).await?.is_none() {
+                provider.claim_cluster(&spec.cluster, uid).await?;
             }
-            provider.ready_anchor(spec).await
+            provider.ready_claim(spec).await
         };
         made.await.map_err(|error| refused(error.to_string()))
     })?;

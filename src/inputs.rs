@@ -20,7 +20,7 @@ const HEADING: &str = "Inputs";
 
 /// Options for the inputs of a file.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct Given {
+pub(crate) struct InputArgs {
     /// Set a parameter; may be repeated. Lists, maps and records are JSON: 'zones=["a", "b"]'
     #[arg(long, help_heading = HEADING, value_name = "NAME=VALUE", value_parser = assignment)]
     set: Vec<String>,
@@ -51,7 +51,7 @@ pub(crate) fn assignment(text: &str) -> Result<String, String> {
     }
 }
 
-impl Given {
+impl InputArgs {
     /// Returns true if neither an option nor an environment variable gives an input.
     pub(crate) fn is_empty(&self) -> bool {
         self.set.is_empty()
@@ -62,7 +62,7 @@ impl Given {
     }
 
     /// Returns the inputs with another value for a parameter.
-    pub(crate) fn with(mut self, name: &str, text: &str) -> Given {
+    pub(crate) fn with(mut self, name: &str, text: &str) -> InputArgs {
         self.set.retain(|assignment| assignment.split('=').next() != Some(name));
         self.set.push(format!("{name}={text}"));
         self

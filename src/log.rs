@@ -82,8 +82,8 @@ pub(crate) struct LoggedEvents;
 
 impl EventSink for LoggedEvents {
     fn event(&self, event: &EventRecord) {
-        let EventRecord { replica, code, report, .. } = event;
-        let member = replica.as_ref().map(|member| member.as_str());
+        let EventRecord { controller, code, report, .. } = event;
+        let member = controller.as_ref().map(|member| member.as_str());
         let (kind, message) = (report.kind.as_str(), &report.message);
         let address = report.address.as_ref().map(|address| address.as_str());
         macro_rules! log {

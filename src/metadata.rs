@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use kit_compiler::Snapshot;
 use kit_runtime::VarsStore;
 
-use crate::cluster::{Place, block_on, kept_by_default};
+use crate::cluster::{ClusterArgs, block_on, kept_by_default};
 use crate::codes;
 use crate::compile::Input;
 use crate::console::Console;
@@ -19,7 +19,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::files;
 use crate::formats::Format;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::printable::printable;
 use crate::timestamp::now_rfc3339;
 
@@ -67,7 +67,7 @@ struct Of {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 
     /// Output format: human or json
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
@@ -108,10 +108,10 @@ struct Set {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 }
 
 /// Options of `unset`.
@@ -122,7 +122,7 @@ struct Unset {
     names: Vec<String>,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 }
 
 /// Options of `snapshot`.
@@ -208,7 +208,7 @@ impl Unset {
 }
 
 fn change(
-    place: &Place,
+    place: &ClusterArgs,
     cluster: Option<String>,
     changes: &[(String, Option<String>)],
     console: &mut Console,

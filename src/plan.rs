@@ -9,7 +9,7 @@ use kit_runtime::{ChangeKind, ChangedValue, DryRun, PlannedChange, Revision};
 use serde::Serialize;
 use similar::{ChangeTag, TextDiff};
 
-use crate::cluster::{Place, block_on};
+use crate::cluster::{ClusterArgs, block_on};
 use crate::committed::{Keep, ParameterSource, ValueFrom};
 use crate::compile::{Input, NewAnswer};
 use crate::console::Console;
@@ -29,7 +29,7 @@ pub(crate) struct Plan {
     input: Input,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     #[command(flatten)]
     keep: Keep,

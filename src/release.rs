@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_lang::Code;
 
-use crate::cluster::{Place, block_on};
+use crate::cluster::{ClusterArgs, block_on};
 use crate::committed::Keep;
 use crate::compile::Input;
 use crate::confirm;
@@ -26,7 +26,7 @@ pub(crate) struct Release {
     input: Input,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]

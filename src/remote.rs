@@ -28,7 +28,7 @@ impl fmt::Debug for ThroughManager {
 
 impl ThroughManager {
     /// Returns the operator for the manager in `via`, or for this machine if it is a manager.
-    pub(crate) fn look(&self, via: Option<&str>, cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
+    pub(crate) fn observe(&self, via: Option<&str>, cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
         if let Some(known) = self.0.get() {
             return Ok(known.clone());
         }

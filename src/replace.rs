@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_model::Address;
 
-use crate::cluster::{Place, block_on, instead_of_file};
+use crate::cluster::{ClusterArgs, block_on, instead_of_file};
 use crate::commit;
 use crate::console::Console;
 use crate::exit::Exit;
@@ -27,7 +27,7 @@ pub(crate) struct Replace {
     address: String,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 }
 
 impl Replace {

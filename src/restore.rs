@@ -6,7 +6,7 @@ use clap::Args;
 use kit_lang::Code;
 use kit_model::{Address, Snapshot};
 
-use crate::cluster::{Place, block_on, instead_of_file};
+use crate::cluster::{ClusterArgs, block_on, instead_of_file};
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -39,7 +39,7 @@ pub(crate) struct Restore {
     list: bool,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]

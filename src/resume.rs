@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_model::Address;
 
-use crate::cluster::{Place, block_on, instead_of_file};
+use crate::cluster::{ClusterArgs, block_on, instead_of_file};
 use crate::commit;
 use crate::console::Console;
 use crate::exit::Exit;
@@ -25,7 +25,7 @@ pub(crate) struct Resume {
     member: Option<String>,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     /// Give this member a new, empty volume; the old volume is kept, but no longer used
     #[arg(long, value_name = "ADDRESS")]

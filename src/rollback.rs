@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use clap::Args;
 
-use crate::cluster::{Place, block_on, instead_of_file};
+use crate::cluster::{ClusterArgs, block_on, instead_of_file};
 use crate::committed::Committed;
 use crate::console::Console;
 use crate::exit::Exit;
@@ -23,7 +23,7 @@ pub(crate) struct Rollback {
     to: Option<String>,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]

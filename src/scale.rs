@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use kit_graph::Population;
 
-use crate::cluster::Place;
+use crate::cluster::ClusterArgs;
 use crate::codes;
 use crate::commit::Commit;
 use crate::committed::Keep;
@@ -13,7 +13,7 @@ use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 
 /// Change the number of machines in a group
 #[derive(Debug, Args)]
@@ -32,7 +32,7 @@ pub(crate) struct Scale {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -60,7 +60,7 @@ impl Scale {
                     .with_help("add the file to the command")
             })?,
         };
-        let now = Input::new(file.clone(), Given::default()).served(&place, &Keep::default(), console)?;
+        let now = Input::new(file.clone(), InputArgs::default()).served(&place, &Keep::default(), console)?;
         let command = |command: &str| place.complete(command, &now.graph.cluster.name, Some(&file));
         if !now.is_committed() {
             return Err(cannot("the file or its inputs have changes that are not committed".to_owned())
@@ -84,7 +84,7 @@ impl Scale {
             let value = parameter.value.as_int()?;
             let with = |change: i64| {
                 let value = value.saturating_add(change).to_string();
-                Input::new(file.clone(), Given::default().with(&parameter.name, &value))
+                Input::new(file.clone(), InputArgs::default().with(&parameter.name, &value))
             };
             let scales = |change: i64| {
                 let mut wanted = groups.clone();
@@ -99,7 +99,7 @@ impl Scale {
             // If the file refuses the value, the commit shows why.
             [change, 1, -1].into_iter().find_map(scales)?.then(|| with(change))
         });
-        let unchanged = || (change == 0).then(|| Input::new(file.clone(), Given::default()));
+        let unchanged = || (change == 0).then(|| Input::new(file.clone(), InputArgs::default()));
         let input = unchanged()
             .or(input)
             .ok_or_else(|| cannot("no parameter changes only its count, one for one".to_owned()).with_help(help))?;

@@ -8,7 +8,7 @@ use kit_model::Address;
 use kit_runtime::SimulatedBackend;
 use kit_sim::CloudFault;
 
-use crate::cluster::Place;
+use crate::cluster::ClusterArgs;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -72,14 +72,14 @@ struct On {
     addresses: Vec<String>,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 }
 
 /// Options of `kitc sim status`.
 #[derive(Debug, Args)]
 struct Seen {
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     /// Also show terminated machines
     #[arg(long)]

@@ -18,7 +18,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::files;
 use crate::formats::Format;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::timeline::{Page, flags, json_of, span};
 
 /// Interval between updates of the progress line.
@@ -39,7 +39,7 @@ pub(crate) struct Simulate {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: Given,
+    given: InputArgs,
 
     /// Random seed for latencies and --faults; 0 simulates the cloud as the file describes it
     #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "runs")]

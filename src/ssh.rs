@@ -7,7 +7,7 @@ use std::process::Command;
 use clap::Args;
 use kit_lang::Code;
 
-use crate::cluster::Place;
+use crate::cluster::ClusterArgs;
 use crate::codes;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -54,7 +54,7 @@ struct Target {
     address: String,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 }
 
 impl Target {

@@ -8,21 +8,21 @@ use kit_runtime::{Operator, Over};
 use tokio::time::sleep;
 
 /// Interval between checks. It is long, because each check queries the provider.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits until the cluster is destroyed. A new cluster of the same name counts as another one.
 pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> Over {
     let mut met = None;
     loop {
         match &met {
-            None => met = operator.anchor().await.ok().flatten().map(|anchor| anchor.uid),
+            None => met = operator.cluster_claim().await.ok().flatten().map(|cluster_claim| cluster_claim.uid),
             Some(uid) => {
                 if let Some(over) = operator.over(uid, Some(spec)).await {
                     return over;
                 }
             }
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -416,10 +416,10 @@ fn plan_changes_nothing_and_destroy_deletes_selection() {
 
     let mut cluster = Cluster::applied();
     assert_eq!(cluster.run(&["plan", FILE, "--exit-code"]).status.code(), Some(0), "the plan is empty");
-    let head = std::fs::read(cluster.path(".kit/sim/demo/cloud.json")).expect("the cloud");
+    let cluster_state = std::fs::read(cluster.path(".kit/sim/demo/cloud.json")).expect("the cloud");
     cluster.ok(&["plan", FILE, "--set", "size=9"]);
     let cloud = std::fs::read(cluster.path(".kit/sim/demo/cloud.json")).expect("the cloud");
-    assert_eq!(head.len(), cloud.len(), "a plan changes nothing");
+    assert_eq!(cluster_state.len(), cloud.len(), "a plan changes nothing");
 
     cluster.start_controllers();
     let volumes = pairing(&cluster.converged());

@@ -124,8 +124,8 @@ impl Cluster {
     }
 
     fn uid(&self) -> Option<String> {
-        let anchor = format!("kit-anchor-{}", self.name);
-        self.docker(&["volume", "inspect", "-f", "{{index .Labels \"kit.uid\"}}", &anchor])
+        let cluster_claim = format!("kit-anchor-{}", self.name);
+        self.docker(&["volume", "inspect", "-f", "{{index .Labels \"kit.uid\"}}", &cluster_claim])
     }
 
     /// Returns the container of the first manager, once it runs.

@@ -21,10 +21,10 @@ const PACE: &str = "4";
 /// Environment variable that makes a missing browser an error.
 const BROWSER_REQUIRED: &str = "KIT_BROWSER_REQUIRED";
 
-fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+fn until<T>(what: &str, mut observe: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = observe() {
             return found;
         }
         assert!(begun.elapsed() < TIMEOUT, "no {what} within {TIMEOUT:?}");
@@ -160,8 +160,8 @@ impl Watch {
 /// Returns the report without timestamps.
 fn timeless(mut report: Value) -> Value {
     report["observed_wall_ms"] = Value::Null;
-    for replica in report["replicas"].as_array_mut().expect("a list") {
-        replica["wall_ms"] = Value::Null;
+    for controller in report["replicas"].as_array_mut().expect("a list") {
+        controller["wall_ms"] = Value::Null;
     }
     report
 }

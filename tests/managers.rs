@@ -185,7 +185,7 @@ async fn form(manager: &Manager) -> Graph {
     let bytes = std::fs::read(manager.path("revision.json")).expect("a graph");
     let graph = Graph::from_bytes(&bytes).expect("a graph");
     let provider = kit_runtime::provider_of(&graph, ReachedFrom::Operator).expect("served");
-    provider.claim_anchor(&graph.cluster.name, UID.into()).await.expect("a claim");
+    provider.claim_cluster(&graph.cluster.name, UID.into()).await.expect("a claim");
     let size = Properties::from_iter([("size".to_owned(), Value::Int(20 << 30))]);
     let token = Token::of_volume(&UID.into(), &"managers.m1".into(), Generation(0));
     let address = "managers.m1".into();

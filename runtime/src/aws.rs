@@ -115,7 +115,7 @@ impl ClusterBackend for AwsBackend {
     async fn give_revision(&self, _seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
         self.provider.give_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
         // The controller of the first manager creates the other machines, and needs the role for that.
-        let ready = self.provider.ready_anchor(&revision.spec).await;
+        let ready = self.provider.ready_claim(&revision.spec).await;
         ready.map_err(|error| {
             OperatorError::new(codes::PROVIDER_SILENT, format!("cannot set up the managers' IAM role: {error}"))
         })
@@ -129,7 +129,7 @@ impl ClusterBackend for AwsBackend {
         &self.directory
     }
 
-    fn looks_every(&self) -> Duration {
+    fn poll_interval(&self) -> Duration {
         // The managers share the account's request limits.
         Duration::from_secs(2)
     }
@@ -142,7 +142,7 @@ impl ClusterBackend for AwsBackend {
         false
     }
 
-    fn has_replicas_elsewhere(&self) -> bool {
+    fn has_remote_controllers(&self) -> bool {
         true
     }
 }

@@ -60,7 +60,7 @@ pub trait ClusterBackend: Send + Sync {
     }
 
     /// Returns the time between two observations while an operator creates the cluster.
-    fn looks_every(&self) -> Duration {
+    fn poll_interval(&self) -> Duration {
         Duration::from_millis(500)
     }
 
@@ -76,7 +76,7 @@ pub trait ClusterBackend: Send + Sync {
     }
 
     /// Returns true if some controllers write their status on other machines.
-    fn has_replicas_elsewhere(&self) -> bool {
+    fn has_remote_controllers(&self) -> bool {
         self.goes_through().is_some()
     }
 

@@ -23,7 +23,7 @@ use crate::state_directory::StateDirectory;
 use crate::status_file::{MemoryFile, StatusFile};
 
 /// Interval for checking the machine and the time while there is nothing to do. Shorter than all times of a policy.
-const LOOK_EVERY: Duration = Duration::from_millis(1000);
+const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 
 /// Pause before a restart after a panic: the first one, and the maximum. Doubled with each panic.
 const RESTART_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
@@ -76,7 +76,7 @@ impl Controller {
             match self.state.lock()? {
                 Some(lock) => break lock,
                 None if if_running == IfRunning::Exit => return Ok(ControllerExit::RunsElsewhere),
-                None if pause(LOOK_EVERY, &mut stop).await.is_break() => return Ok(ControllerExit::Stopped),
+                None if pause(POLL_INTERVAL, &mut stop).await.is_break() => return Ok(ControllerExit::Stopped),
                 None => {}
             }
         };
@@ -89,7 +89,7 @@ impl Controller {
             let boot_id = match controller.machine().await {
                 HostState::Running(boot_id) => boot_id,
                 HostState::Frozen => {
-                    if pause(LOOK_EVERY, &mut stop).await.is_break() {
+                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
                         return Ok(ControllerExit::Stopped);
                     }
                     continue;
@@ -99,7 +99,7 @@ impl Controller {
                         said_down = true;
                         controller.tell(&log, report(Level::Info, "machine-down", format!("machine is down: {why}")));
                     }
-                    if pause(LOOK_EVERY, &mut stop).await.is_break() {
+                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
                         return Ok(ControllerExit::Stopped);
                     }
                     continue;
@@ -132,20 +132,29 @@ impl Controller {
 
     /// Returns the state of the machine. After a timeout, it counts as frozen: the controller then waits, and keeps its state.
     async fn machine(&self) -> HostState {
-        let patience = Duration::from_millis(self.policy.call_timeout_ms);
-        timeout(patience, self.context.host.state()).await.unwrap_or(HostState::Frozen)
+        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        timeout(time_limit, self.context.host.state()).await.unwrap_or(HostState::Frozen)
     }
 
     /// The work of one boot of the machine, with a reconciler of its own.
     async fn work(self: Arc<Self>, boot_id: BootId, log: Arc<EventLog>, mut stop: watch::Receiver<bool>) -> BootEnd {
-        let patience = Duration::from_millis(self.policy.call_timeout_ms);
+        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
         // After a timeout, the cluster's ID comes from the cluster state.
-        let told = timeout(patience, self.context.host.boot_document()).await.unwrap_or_default();
+        let told = timeout(time_limit, self.context.host.boot_document()).await.unwrap_or_default();
         // The cache may be that of an earlier cluster with the same name.
         let ours = |uid: &ClusterUid| told.as_ref().is_none_or(|told| told.uid == *uid);
-        let of_use = |head: &ClusterState| told.as_ref().is_none_or(|told| kit_planner::may_restore(told, head));
-        let cached = self.state.cached_head().filter(|head| ours(&head.value.uid) && of_use(&head.value));
-        let uid = told.as_ref().map(|told| &told.uid).or(cached.as_ref().map(|head| &head.value.uid)).cloned();
+        let of_use = |cluster_state: &ClusterState| {
+            told.as_ref().is_none_or(|told| kit_planner::may_restore(told, cluster_state))
+        };
+        let cached = self
+            .state
+            .cached_state()
+            .filter(|cluster_state| ours(&cluster_state.value.uid) && of_use(&cluster_state.value));
+        let uid = told
+            .as_ref()
+            .map(|told| &told.uid)
+            .or(cached.as_ref().map(|cluster_state| &cluster_state.value.uid))
+            .cloned();
         let executor =
             Arc::new(Executor::new(self.context.clone(), Arc::clone(&self.state), self.policy.clone(), uid.clone()));
         let identity = ControllerIdentity { member: self.member.clone(), boot_id: boot_id.clone(), uid };
@@ -153,10 +162,10 @@ impl Controller {
         if let Some(told) = told.filter(|told| told.seed) {
             reconciler = reconciler.with_first_revision(told.revision);
         }
-        if let Some(head) = cached
-            && let Ok(spec) = executor.cached_spec(&head.value.revision).await
+        if let Some(cluster_state) = cached
+            && let Ok(spec) = executor.cached_spec(&cluster_state.value.revision).await
         {
-            reconciler.restore(head, spec, self.context.clock.now());
+            reconciler.restore(cluster_state, spec, self.context.clock.now());
         }
         let mut shown = StatusFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
         let mut memory = MemoryFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
@@ -169,7 +178,7 @@ impl Controller {
                 None => {
                     let now = self.context.clock.now();
                     let until_wake = wake_ms.map(|due: u64| Duration::from_millis(due.saturating_sub(now.boot_ms)));
-                    let nap = until_wake.map_or(LOOK_EVERY, |left| left.min(LOOK_EVERY));
+                    let nap = until_wake.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
                     tokio::select! {
                         biased;
                         () = stopped(&mut stop) => return BootEnd::Stopped,
@@ -193,7 +202,7 @@ impl Controller {
                 HostState::Frozen => {
                     // The controller of a frozen machine does nothing. It handles the event later.
                     next = event;
-                    if pause(LOOK_EVERY, &mut stop).await.is_break() {
+                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
                         return BootEnd::Stopped;
                     }
                     continue;
@@ -255,12 +264,12 @@ impl UnderWay {
                 let failed = Event::Revision(id, revision.clone(), Err(died()));
                 (self.tasks.spawn(async move { executor.load(id, revision).await }), failed)
             }
-            Effect::CreateHead { id, head, revision } => (
-                self.tasks.spawn(async move { executor.create_head(id, &head, &revision).await }),
+            Effect::CreateState { id, cluster_state, revision } => (
+                self.tasks.spawn(async move { executor.create_state(id, &cluster_state, &revision).await }),
                 Event::Committed(id, CommitResult::Unknown(died())),
             ),
-            Effect::CommitHead { id, base, head } => (
-                self.tasks.spawn(async move { executor.commit(id, base, &head).await }),
+            Effect::CommitState { id, base, cluster_state } => (
+                self.tasks.spawn(async move { executor.commit(id, base, &cluster_state).await }),
                 Event::Committed(id, CommitResult::Unknown(died())),
             ),
             Effect::Mutate(call) => {

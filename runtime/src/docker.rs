@@ -36,12 +36,12 @@ pub(crate) struct DockerBackend {
     cluster: String,
     directory: PathBuf,
     provider: Arc<DockerProvider>,
-    doors: Mutex<Doors>,
+    proxies: Mutex<Proxies>,
 }
 
 /// Proxies to the Docker Engines of machines. Each is opened once in an event loop.
 #[derive(Default)]
-struct Doors {
+struct Proxies {
     directory: Option<TempDir>,
     open: BTreeMap<Address, EngineProxy>,
     /// Number of proxies so far, for unique names.
@@ -72,7 +72,7 @@ impl DockerBackend {
             cluster: cluster.to_owned(),
             directory: clusters.join(file_name::of(cluster)),
             provider: Arc::new(provider.with_kitc(OWN_PROGRAM)),
-            doors: Mutex::default(),
+            proxies: Mutex::default(),
         })
     }
 
@@ -93,7 +93,7 @@ impl DockerBackend {
             cluster: self.cluster.clone(),
             member: member.clone(),
             provider: Arc::clone(&self.provider),
-            socket: self.door(member).map_err(|error| format!("cannot open a socket for its Docker Engine: {error}")),
+            socket: self.proxy(member).map_err(|error| format!("cannot open a socket for its Docker Engine: {error}")),
         }
     }
 
@@ -106,19 +106,19 @@ impl DockerBackend {
     }
 
     /// Returns the socket of the proxy to the Docker Engine of `member`.
-    fn door(&self, member: &Address) -> std::io::Result<PathBuf> {
-        let mut doors = self.doors.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(door) = doors.open.get(member).filter(|door| !door.is_closed()) {
-            return Ok(door.socket().to_owned());
+    fn proxy(&self, member: &Address) -> std::io::Result<PathBuf> {
+        let mut proxies = self.proxies.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(proxy) = proxies.open.get(member).filter(|proxy| !proxy.is_closed()) {
+            return Ok(proxy.socket().to_owned());
         }
-        let directory = match &doors.directory {
+        let directory = match &proxies.directory {
             Some(directory) => directory.path().to_owned(),
-            None => doors.directory.insert(tempfile::Builder::new().prefix("kit-").tempdir()?).path().to_owned(),
+            None => proxies.directory.insert(tempfile::Builder::new().prefix("kit-").tempdir()?).path().to_owned(),
         };
-        let door = EngineProxy::open(&self.provider, &self.cluster, member, &directory, doors.opened)?;
-        doors.opened += 1;
-        let socket = door.socket().to_owned();
-        doors.open.insert(member.clone(), door);
+        let proxy = EngineProxy::open(&self.provider, &self.cluster, member, &directory, proxies.opened)?;
+        proxies.opened += 1;
+        let socket = proxy.socket().to_owned();
+        proxies.open.insert(member.clone(), proxy);
         Ok(socket)
     }
 }
@@ -200,7 +200,7 @@ impl ClusterBackend for DockerBackend {
         false
     }
 
-    fn has_replicas_elsewhere(&self) -> bool {
+    fn has_remote_controllers(&self) -> bool {
         true
     }
 
@@ -237,9 +237,9 @@ impl RemoteManager for MachineOfMember {
     /// Reads the cluster's ID each time, because the name may belong to a new cluster.
     async fn manager(&self) -> Result<ManagerEngine, String> {
         let socket = self.socket.clone()?;
-        let anchor = self.provider.anchor(&self.cluster).await.map_err(|error| error.to_string())?;
-        let anchor = anchor.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
-        remote_manager::engine(Engine::at(socket), anchor.uid)
+        let cluster_claim = self.provider.cluster_claim(&self.cluster).await.map_err(|error| error.to_string())?;
+        let cluster_claim = cluster_claim.ok_or_else(|| format!("cluster {} does not exist", self.cluster))?;
+        remote_manager::engine(Engine::at(socket), cluster_claim.uid)
     }
 }
 
@@ -283,7 +283,7 @@ mod tests {
         let provider = Instance { kind: PROVIDER.to_owned(), properties: Properties::new() };
         let backend = DockerBackend::at("demo", &provider, Path::new("nowhere")).unwrap();
         let members = ["managers.m1", "managers.m2"].map(Address::from);
-        let sockets = || members.iter().map(|member| backend.door(member).unwrap()).collect::<Vec<_>>();
+        let sockets = || members.iter().map(|member| backend.proxy(member).unwrap()).collect::<Vec<_>>();
         let first = event_loop();
         let before = first.block_on(async { sockets() });
         assert_eq!(first.block_on(async { sockets() }), before, "each is opened once");

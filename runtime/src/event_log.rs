@@ -28,7 +28,8 @@ pub struct EventRecord {
     pub wall_ms: u64,
     /// Member of the controller. None for the operator's process.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub replica: Option<Address>,
+    #[serde(rename = "replica")]
+    pub controller: Option<Address>,
     /// Error code of a condition (`kitc explain`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<String>,
@@ -40,9 +41,9 @@ pub struct EventRecord {
 impl EventRecord {
     /// Creates the record of a report.
     #[must_use]
-    pub fn new(wall_ms: u64, replica: Option<Address>, report: Report) -> Self {
+    pub fn new(wall_ms: u64, controller: Option<Address>, report: Report) -> Self {
         let code = report.reason.as_ref().map(|reason| reason.code().to_owned());
-        Self { wall_ms, replica, code, report }
+        Self { wall_ms, controller, code, report }
     }
 }
 

@@ -30,7 +30,7 @@ pub(crate) struct Executor {
     context: Context,
     state: Arc<StateDirectory>,
     policy: Policy,
-    gate: Mutex<LeaseGuard>,
+    lease_guard: Mutex<LeaseGuard>,
     calls: Semaphore,
     /// IP addresses of members in all revisions that were read. Listings show who uses them.
     ips: Mutex<BTreeSet<IpAddr>>,
@@ -46,7 +46,7 @@ impl Executor {
             context,
             state,
             policy,
-            gate: Mutex::new(LeaseGuard::closed()),
+            lease_guard: Mutex::new(LeaseGuard::closed()),
             calls: Semaphore::new(MAX_CALLS),
             ips: Mutex::new(BTreeSet::new()),
             cached: Mutex::new(None),
@@ -54,9 +54,9 @@ impl Executor {
         }
     }
 
-    /// Replaces the gate that admits requests.
-    pub(crate) fn publish(&self, gate: LeaseGuard) {
-        *self.gate.lock().unwrap_or_else(PoisonError::into_inner) = gate;
+    /// Replaces the lease guard that admits requests.
+    pub(crate) fn publish(&self, lease_guard: LeaseGuard) {
+        *self.lease_guard.lock().unwrap_or_else(PoisonError::into_inner) = lease_guard;
     }
 
     pub(crate) fn now(&self) -> Now {
@@ -68,16 +68,16 @@ impl Executor {
         Observation {
             begun,
             leadership: Leadership::Unknown(why.to_owned()),
-            head: Err(StoreError::Unavailable(why.to_owned())),
-            head_unreadable: None,
+            cluster_state: Err(StoreError::Unavailable(why.to_owned())),
+            state_unreadable: None,
             inventory: full.then(|| Err(why.to_owned())),
             swarm: full.then(|| Err(why.to_owned())),
             boot_findings: Vec::new(),
-            anchor: None,
+            cluster_claim: None,
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn time_limit(&self) -> Duration {
         Duration::from_millis(self.policy.call_timeout_ms)
     }
 
@@ -85,10 +85,10 @@ impl Executor {
     /// already expects.
     pub(crate) async fn observe(&self, id: EffectId, full: bool) -> Event {
         let begun = self.context.clock.now();
-        let patience = self.patience();
-        let leadership = timeout(patience, self.context.detector.look())
+        let time_limit = self.time_limit();
+        let leadership = timeout(time_limit, self.context.detector.observe())
             .await
-            .unwrap_or_else(|_| Leadership::Unknown(too_long("Docker", patience)));
+            .unwrap_or_else(|_| Leadership::Unknown(too_long("Docker", time_limit)));
         // Without a leader, the Swarm answers no request, and waiting for it would delay the next observation.
         let leaderless = match &leadership {
             Leadership::NoLeader(why) | Leadership::Unknown(why) => Some(why.clone()),
@@ -96,38 +96,38 @@ impl Executor {
         };
         let read = match &leaderless {
             Some(why) => Err(StoreError::Unavailable(why.clone())),
-            None => timeout(patience, self.context.store.head())
+            None => timeout(time_limit, self.context.store.cluster_state())
                 .await
-                .unwrap_or_else(|_| Err(StoreError::Unavailable(too_long("the Swarm", patience)))),
+                .unwrap_or_else(|_| Err(StoreError::Unavailable(too_long("the Swarm", time_limit)))),
         };
-        let head_unreadable = match &read {
+        let state_unreadable = match &read {
             Err(StoreError::TooNew { format }) => Some(StateError::TooNew { format: *format }),
             _ => None,
         };
-        if let Ok(Some(head)) = &read {
-            self.remember(head);
+        if let Ok(Some(cluster_state)) = &read {
+            self.remember(cluster_state);
         }
-        let boot_findings = timeout(patience, self.context.host.boot_findings()).await.unwrap_or_default();
+        let boot_findings = timeout(time_limit, self.context.host.boot_findings()).await.unwrap_or_default();
         let mut observation = Observation {
             begun,
             leadership,
-            head: read,
-            head_unreadable,
+            cluster_state: read,
+            state_unreadable,
             inventory: None,
             swarm: None,
             boot_findings,
-            anchor: None,
+            cluster_claim: None,
         };
         if full {
-            let anchor = self.anchor().await;
-            let unclaimed = match &anchor {
+            let cluster_claim = self.cluster_claim().await;
+            let unclaimed = match &cluster_claim {
                 Ok(_) => format!("cluster {} does not exist", self.context.cluster),
                 Err(why) => format!("cannot check if cluster {} exists: {why}", self.context.cluster),
             };
-            observation.anchor = anchor.ok().flatten();
-            let uid = match &observation.head {
-                Ok(Some(head)) => Some(head.value.uid.clone()),
-                _ => observation.anchor.as_ref().map(|anchor| anchor.uid.clone()),
+            observation.cluster_claim = cluster_claim.ok().flatten();
+            let uid = match &observation.cluster_state {
+                Ok(Some(cluster_state)) => Some(cluster_state.value.uid.clone()),
+                _ => observation.cluster_claim.as_ref().map(|cluster_claim| cluster_claim.uid.clone()),
             };
             if uid.is_some() {
                 uid.clone_into(&mut self.uid.lock().unwrap_or_else(PoisonError::into_inner));
@@ -152,38 +152,38 @@ impl Executor {
         Event::Observed(id, Box::new(observation))
     }
 
-    async fn anchor(&self) -> Result<Option<ClusterClaim>, String> {
-        let patience = self.patience();
-        match timeout(patience, self.context.provider.anchor(&self.context.cluster)).await {
+    async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, String> {
+        let time_limit = self.time_limit();
+        match timeout(time_limit, self.context.provider.cluster_claim(&self.context.cluster)).await {
             Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(too_long("the provider", patience)),
+            Err(_) => Err(too_long("the provider", time_limit)),
         }
     }
 
     async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, String> {
         let ips: Vec<IpAddr> = self.ips.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect();
-        let patience = self.patience();
-        match timeout(patience, self.context.provider.list(uid, &ips)).await {
+        let time_limit = self.time_limit();
+        match timeout(time_limit, self.context.provider.list(uid, &ips)).await {
             Ok(Ok(inventory)) => Ok(Arc::new(inventory)),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(too_long("the provider", patience)),
+            Err(_) => Err(too_long("the provider", time_limit)),
         }
     }
 
     async fn nodes(&self) -> Result<Arc<SwarmView>, String> {
-        let patience = self.patience();
-        timeout(patience, self.context.swarm.nodes())
+        let time_limit = self.time_limit();
+        timeout(time_limit, self.context.swarm.nodes())
             .await
-            .unwrap_or_else(|_| Err(too_long("the Swarm", patience)))
+            .unwrap_or_else(|_| Err(too_long("the Swarm", time_limit)))
             .map(Arc::new)
     }
 
     /// Caches each version of the cluster state once, for quorum recovery.
-    fn remember(&self, head: &Versioned<ClusterState>) {
+    fn remember(&self, cluster_state: &Versioned<ClusterState>) {
         let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         // After an error, the next observation tries again.
-        if *cached != Some(head.version) && self.state.cache_head(head).is_ok() {
-            *cached = Some(head.version);
+        if *cached != Some(cluster_state.version) && self.state.cache_state(cluster_state).is_ok() {
+            *cached = Some(cluster_state.version);
         }
     }
 
@@ -197,16 +197,16 @@ impl Executor {
         if let Ok(spec) = self.cached_spec(revision).await {
             return Ok(spec);
         }
-        let patience = self.patience();
-        let bytes = timeout(patience, self.context.store.revision(revision))
+        let time_limit = self.time_limit();
+        let bytes = timeout(time_limit, self.context.store.revision(revision))
             .await
-            .map_err(|_| too_long("the Swarm", patience))?
+            .map_err(|_| too_long("the Swarm", time_limit))?
             .map_err(|error| error.to_string())?;
         let spec = spec_of(&bytes, revision)?;
         // After an error, it is read again after a restart.
         let _ = self.state.revisions().put_revision(revision, &bytes).await;
-        if let Some(head) = self.state.cached_head() {
-            let named: Vec<RevisionId> = head.value.revisions().cloned().collect();
+        if let Some(cluster_state) = self.state.cached_state() {
+            let named: Vec<RevisionId> = cluster_state.value.revisions().cloned().collect();
             // After an error, the next revision tries again.
             let _ = self.state.revisions().prune_unnamed(&named);
         }
@@ -226,14 +226,19 @@ impl Executor {
     }
 
     /// Writes the first revision, which is in the machine's boot files, and then the first cluster state.
-    pub(crate) async fn create_head(&self, id: EffectId, head: &ClusterState, revision: &RevisionId) -> Event {
+    pub(crate) async fn create_state(
+        &self,
+        id: EffectId,
+        cluster_state: &ClusterState,
+        revision: &RevisionId,
+    ) -> Event {
         pass(Point::FirstStateToWrite, "");
         let write = async {
             match self.state.revisions().revision(revision).await {
                 Ok(bytes) => match self.context.store.put_revision(revision, &bytes).await {
                     Ok(()) => {
                         pass(Point::FirstRevisionPut, "");
-                        self.context.store.create_head(head).await
+                        self.context.store.create_state(cluster_state).await
                     }
                     Err(error) => CommitResult::Unknown(format!("cannot store the revision: {error}")),
                 },
@@ -244,19 +249,19 @@ impl Executor {
     }
 
     /// Replaces the cluster state.
-    pub(crate) async fn commit(&self, id: EffectId, base: StateVersion, head: &ClusterState) -> Event {
-        pass(Point::StateToWrite, head.lease.word());
-        let result = self.committed(self.context.store.update_head(base, head)).await;
-        pass(Point::StateConfirmed, head.lease.word());
+    pub(crate) async fn commit(&self, id: EffectId, base: StateVersion, cluster_state: &ClusterState) -> Event {
+        pass(Point::StateToWrite, cluster_state.lease.word());
+        let result = self.committed(self.context.store.update_state(base, cluster_state)).await;
+        pass(Point::StateConfirmed, cluster_state.lease.word());
         Event::Committed(id, result)
     }
 
     async fn committed(&self, write: impl Future<Output = CommitResult>) -> CommitResult {
-        let patience = self.patience();
-        timeout(patience, write).await.unwrap_or_else(|_| CommitResult::Unknown(too_long("the Swarm", patience)))
+        let time_limit = self.time_limit();
+        timeout(time_limit, write).await.unwrap_or_else(|_| CommitResult::Unknown(too_long("the Swarm", time_limit)))
     }
 
-    /// Sends a request once. The provider asks the gate right before that.
+    /// Sends a request once. The provider asks the lease guard right before that.
     pub(crate) async fn send(&self, call: Call) -> Event {
         let uid = self.uid.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let Some(uid) = uid else {
@@ -266,17 +271,17 @@ impl Executor {
             return Event::Called(call.id, Outcome::NotSent("the controller is stopping".to_owned()));
         };
         let admission = || {
-            let gate = *self.gate.lock().unwrap_or_else(PoisonError::into_inner);
-            let admitted = gate.admit(&call, &self.policy, self.context.clock.now());
+            let lease_guard = *self.lease_guard.lock().unwrap_or_else(PoisonError::into_inner);
+            let admitted = lease_guard.admit(&call, &self.policy, self.context.clock.now());
             if admitted.is_ok() {
                 pass(Point::CallAdmitted, call.action.verb());
             }
             admitted.map_err(|refusal| refusal.to_string())
         };
         pass(Point::CallToSend, call.action.verb());
-        let patience = self.patience();
-        // Before the gate is asked, which must be last.
-        let call = match self.with_entry(&call).await {
+        let time_limit = self.time_limit();
+        // Before the lease guard is asked, which must be last.
+        let call = match self.with_join_ticket(&call).await {
             Ok(None) => call.clone(),
             Ok(Some(whole)) => whole,
             Err(why) => return Event::Called(call.id, Outcome::NotSent(why)),
@@ -289,7 +294,7 @@ impl Executor {
                     self.context.provider.send(&uid, &call, &admission).await
                 }
             };
-            timeout(patience, sent).await.unwrap_or_else(|_| Outcome::Unknown(too_long("the provider", patience)))
+            timeout(time_limit, sent).await.unwrap_or_else(|_| Outcome::Unknown(too_long("the provider", time_limit)))
         };
         let outcome = logged(&call, send).await;
         pass(Point::CallAnswered, call.action.verb());
@@ -298,14 +303,14 @@ impl Executor {
 
     /// Adds the join ticket to the request for a new machine. None if the request needs no change. During quorum recovery, a machine gets no ticket,
     /// because it continues as the same node.
-    async fn with_entry(&self, call: &Call) -> Result<Option<Call>, String> {
+    async fn with_join_ticket(&self, call: &Call) -> Result<Option<Call>, String> {
         let (Action::CreateMachine(request), Authority::Lease(_)) = (&call.action, call.authority) else {
             return Ok(None);
         };
-        let patience = self.patience();
-        let entry = timeout(patience, self.context.swarm.entry(&request.boot))
+        let time_limit = self.time_limit();
+        let entry = timeout(time_limit, self.context.swarm.entry(&request.boot))
             .await
-            .unwrap_or_else(|_| Err(too_long("the Swarm", patience)))
+            .unwrap_or_else(|_| Err(too_long("the Swarm", time_limit)))
             .map_err(|why| format!("cannot create its join ticket: {why}"))?;
         pass(Point::TicketCreated, call.action.verb());
         Ok(entry.map(|entry| {
@@ -318,10 +323,10 @@ impl Executor {
     /// Stops the Docker Engine of this machine.
     pub(crate) async fn stop_engine(&self, id: EffectId) -> Event {
         pass(Point::EngineToStop, "");
-        let patience = self.patience();
-        let stopped = timeout(patience, self.context.swarm.stop_local_engine())
+        let time_limit = self.time_limit();
+        let stopped = timeout(time_limit, self.context.swarm.stop_local_engine())
             .await
-            .unwrap_or_else(|_| Err(too_long("Docker", patience)));
+            .unwrap_or_else(|_| Err(too_long("Docker", time_limit)));
         pass(Point::EngineStopped, "");
         Event::EngineStopped(id, stopped)
     }
@@ -329,10 +334,10 @@ impl Executor {
     /// Starts the Docker Engine of this machine, if it does not run.
     pub(crate) async fn start_engine(&self, id: EffectId) -> Event {
         pass(Point::EngineToStart, "");
-        let patience = self.patience();
-        let started = timeout(patience, self.context.swarm.start_local_engine())
+        let time_limit = self.time_limit();
+        let started = timeout(time_limit, self.context.swarm.start_local_engine())
             .await
-            .unwrap_or_else(|_| Err(too_long("Docker", patience)));
+            .unwrap_or_else(|_| Err(too_long("Docker", time_limit)));
         pass(Point::EngineStarted, "");
         Event::EngineStarted(id, started)
     }
@@ -347,8 +352,8 @@ pub(crate) fn spec_of(bytes: &[u8], revision: &RevisionId) -> Result<Spec, Strin
     Spec::from_graph(&graph).map_err(|error| error.to_string())
 }
 
-fn too_long(who: &str, patience: Duration) -> String {
-    format!("{who} did not answer within {} s", patience.as_secs())
+fn too_long(who: &str, time_limit: Duration) -> String {
+    format!("{who} did not answer within {} s", time_limit.as_secs())
 }
 
 #[cfg(test)]

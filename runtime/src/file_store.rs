@@ -29,7 +29,7 @@ pub const KEPT_REVISIONS: usize = 10;
 const PRUNE_AFTER: Duration = Duration::from_secs(3600);
 
 /// Timeout for the lock of another process, which writes a small file.
-const LOCK_PATIENCE: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum size of the lines before the content, in bytes.
 const MAX_PREFACE_BYTES: usize = 256;
@@ -57,7 +57,7 @@ impl FileStore {
         &self.directory
     }
 
-    fn head_path(&self) -> PathBuf {
+    fn state_path(&self) -> PathBuf {
         self.directory.join("head")
     }
 
@@ -65,8 +65,8 @@ impl FileStore {
         self.directory.join("revisions").join(file_name::of(revision.as_str()))
     }
 
-    fn read_head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        let path = self.head_path();
+    fn read_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        let path = self.state_path();
         let Some(bytes) = read(&path, MAX_STATE_BYTES)? else { return Ok(None) };
         let (version, content) = open_envelope(&path, &bytes, "kit-head")?;
         let version = version
@@ -81,18 +81,18 @@ impl FileStore {
     }
 
     /// Writes the cluster state if the current one has the version `base`. Holds the lock from read to rename.
-    async fn write_head(&self, base: Option<StateVersion>, head: &ClusterState) -> CommitResult {
-        let content = match head.to_bytes() {
+    async fn write_state(&self, base: Option<StateVersion>, cluster_state: &ClusterState) -> CommitResult {
+        let content = match cluster_state.to_bytes() {
             Ok(content) => content,
             // Not written, so not committed. The contract has no better result for that.
             Err(error) => return CommitResult::Unknown(error.to_string()),
         };
-        let _lock = match FileLock::take(&self.directory.join("lock"), LOCK_PATIENCE).await {
+        let _lock = match FileLock::take(&self.directory.join("lock"), LOCK_TIMEOUT).await {
             Ok(lock) => lock,
             Err(error) => return CommitResult::Unknown(error.to_string()),
         };
-        let current = match self.read_head() {
-            Ok(current) => current.map(|head| head.version),
+        let current = match self.read_state() {
+            Ok(current) => current.map(|cluster_state| cluster_state.version),
             Err(error) => return CommitResult::Unknown(error.to_string()),
         };
         if current != base {
@@ -103,17 +103,17 @@ impl FileStore {
             return CommitResult::Unknown("no more version numbers for the cluster state".to_owned());
         };
         let bytes = envelope("kit-head", &next.to_string(), &content);
-        match atomic_file::replace(&self.head_path(), &bytes) {
+        match atomic_file::replace(&self.state_path(), &bytes) {
             Ok(()) => CommitResult::Committed(StateVersion(next)),
-            Err(error) => CommitResult::Unknown(format!("{}: {error}", self.head_path().display())),
+            Err(error) => CommitResult::Unknown(format!("{}: {error}", self.state_path().display())),
         }
     }
 
     /// Deletes revisions beyond the newest [`KEPT_REVISIONS`] that the cluster state does not use and that are older than [`PRUNE_AFTER`]. Called under
     /// the lock.
     fn prune(&self, now: SystemTime, put: Option<&RevisionId>) -> Result<(), StoreError> {
-        let Some(head) = self.read_head()? else { return Ok(()) };
-        let named: BTreeSet<RevisionId> = head.value.revisions().cloned().collect();
+        let Some(cluster_state) = self.read_state()? else { return Ok(()) };
+        let named: BTreeSet<RevisionId> = cluster_state.value.revisions().cloned().collect();
         self.prune_but(&named, now, put)
     }
 
@@ -163,16 +163,16 @@ impl FileStore {
 
 #[async_trait]
 impl SpecStore for FileStore {
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        self.read_head()
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        self.read_state()
     }
 
-    async fn create_head(&self, head: &ClusterState) -> CommitResult {
-        self.write_head(None, head).await
+    async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
+        self.write_state(None, cluster_state).await
     }
 
-    async fn update_head(&self, base: StateVersion, head: &ClusterState) -> CommitResult {
-        self.write_head(Some(base), head).await
+    async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
+        self.write_state(Some(base), cluster_state).await
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
@@ -191,7 +191,7 @@ impl SpecStore for FileStore {
             return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_REVISION_BYTES });
         }
         let lock = self.directory.join("lock");
-        let _lock = FileLock::take(&lock, LOCK_PATIENCE).await.map_err(|error| unavailable(&lock, &error))?;
+        let _lock = FileLock::take(&lock, LOCK_TIMEOUT).await.map_err(|error| unavailable(&lock, &error))?;
         let path = self.revision_path(revision);
         // A revision never changes, so an existing file stays. A damaged one is written again.
         if matches!(self.revision(revision).await, Err(StoreError::NoRevision(_) | StoreError::Corrupt(_))) {
@@ -260,7 +260,7 @@ mod tests {
 
     use super::*;
 
-    fn head(revision: &str) -> ClusterState {
+    fn cluster_state(revision: &str) -> ClusterState {
         ClusterState::first(ClusterUid::new("uid-1"), RevisionId::new(revision))
     }
 
@@ -275,26 +275,29 @@ mod tests {
     async fn update_needs_the_current_version() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
-        assert_eq!(store.head().await.unwrap(), None);
-        let first = committed(store.create_head(&head("a")).await);
-        assert_eq!(store.create_head(&head("b")).await, CommitResult::Stale);
-        let second = committed(store.update_head(first, &head("b")).await);
-        assert_eq!(store.update_head(first, &head("c")).await, CommitResult::Stale);
-        let third = committed(store.update_head(second, &head("a")).await);
+        assert_eq!(store.cluster_state().await.unwrap(), None);
+        let first = committed(store.create_state(&cluster_state("a")).await);
+        assert_eq!(store.create_state(&cluster_state("b")).await, CommitResult::Stale);
+        let second = committed(store.update_state(first, &cluster_state("b")).await);
+        assert_eq!(store.update_state(first, &cluster_state("c")).await, CommitResult::Stale);
+        let third = committed(store.update_state(second, &cluster_state("a")).await);
         assert!(first != second && second != third && first != third);
         // Another process sees the same.
         let other = FileStore::open(directory.path()).unwrap();
-        assert_eq!(other.head().await.unwrap().unwrap(), Versioned { version: third, value: head("a") });
+        assert_eq!(
+            other.cluster_state().await.unwrap().unwrap(),
+            Versioned { version: third, value: cluster_state("a") }
+        );
     }
 
     #[tokio::test]
     async fn of_many_writers_of_one_version_one_wins() {
         let directory = tempfile::tempdir().unwrap();
-        let base = committed(FileStore::open(directory.path()).unwrap().create_head(&head("a")).await);
+        let base = committed(FileStore::open(directory.path()).unwrap().create_state(&cluster_state("a")).await);
         let mut writers = tokio::task::JoinSet::new();
         for number in 0..16 {
             let store = FileStore::open(directory.path()).unwrap();
-            writers.spawn(async move { store.update_head(base, &head(&format!("r{number}"))).await });
+            writers.spawn(async move { store.update_state(base, &cluster_state(&format!("r{number}"))).await });
         }
         let results = writers.join_all().await;
         assert_eq!(results.iter().filter(|result| matches!(result, CommitResult::Committed(_))).count(), 1);
@@ -305,22 +308,25 @@ mod tests {
     async fn each_damaged_byte_of_a_head_is_noticed_and_the_file_named() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
-        committed(store.create_head(&head("a")).await);
+        committed(store.create_state(&cluster_state("a")).await);
         let path = directory.path().join("head");
         let whole = fs::read(&path).unwrap();
         for index in 0..whole.len() {
             let mut damaged = whole.clone();
             damaged[index] ^= 1;
             fs::write(&path, &damaged).unwrap();
-            match store.head().await {
+            match store.cluster_state().await {
                 Err(StoreError::Corrupt(why)) => assert!(why.contains("head"), "{why}"),
                 other => panic!("byte {index}: {other:?}"),
             }
         }
         for length in 0..whole.len() {
             fs::write(&path, &whole[..length]).unwrap();
-            assert!(matches!(store.head().await, Err(StoreError::Corrupt(_))), "cut to {length}");
-            assert!(matches!(store.create_head(&head("b")).await, CommitResult::Unknown(_)), "cut to {length}");
+            assert!(matches!(store.cluster_state().await, Err(StoreError::Corrupt(_))), "cut to {length}");
+            assert!(
+                matches!(store.create_state(&cluster_state("b")).await, CommitResult::Unknown(_)),
+                "cut to {length}"
+            );
         }
     }
 
@@ -330,7 +336,7 @@ mod tests {
         let store = FileStore::open(directory.path()).unwrap();
         let newer = envelope("kit-head", "7", br#"{"format":99,"new":true}"#);
         fs::write(directory.path().join("head"), newer).unwrap();
-        assert_eq!(store.head().await, Err(StoreError::TooNew { format: 99 }));
+        assert_eq!(store.cluster_state().await, Err(StoreError::TooNew { format: 99 }));
     }
 
     #[tokio::test]
@@ -356,9 +362,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
         let old = SystemTime::now() - 2 * PRUNE_AFTER;
-        let mut current = head("n00");
+        let mut current = cluster_state("n00");
         current.history = (1..10).map(|number| RevisionId::new(format!("n{number:02}"))).collect();
-        committed(store.create_head(&current).await);
+        committed(store.create_state(&current).await);
         let again = RevisionId::new("again");
         for revision in [&again, &RevisionId::new("other")] {
             store.put_revision(revision, b"{}").await.unwrap();
@@ -391,9 +397,9 @@ mod tests {
         for number in 0..14 {
             store.put_revision(&RevisionId::new(format!("r{number:02}")), b"{}").await.unwrap();
         }
-        let mut current = head("r00");
+        let mut current = cluster_state("r00");
         current.history = vec![RevisionId::new("r01")];
-        committed(store.create_head(&current).await);
+        committed(store.create_state(&current).await);
         store.prune(SystemTime::now(), None).unwrap();
         assert_eq!(store.revisions().await.unwrap().len(), 14, "none is an hour old");
         store.prune(SystemTime::now() + 2 * PRUNE_AFTER, None).unwrap();

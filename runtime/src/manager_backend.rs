@@ -192,7 +192,7 @@ impl ManagerBackend {
             tokens: Arc::clone(&self.manager) as _,
             spec: Revision::of(graph)?.spec,
             policy: self.policy(),
-            teller: Arc::new(EventReporter {
+            reporter: Arc::new(EventReporter {
                 member: self.member.clone(),
                 clock: Arc::clone(&context.clock),
                 log: EventLog::in_directory(&self.member_directory(&self.member)),
@@ -240,8 +240,8 @@ async fn cached(directory: &Path, made: &BootDocument) -> Option<Graph> {
     let place = directory.join("members").join(made.address.as_str());
     // Opening a missing directory would create it.
     let state = StateDirectory::open(Some(place).filter(|place| place.exists())?).ok()?;
-    let head = state.cached_head().filter(|head| head.value.uid == made.uid)?;
-    let bytes = state.revisions().revision(&head.value.revision).await.ok()?;
+    let cluster_state = state.cached_state().filter(|cluster_state| cluster_state.value.uid == made.uid)?;
+    let bytes = state.revisions().revision(&cluster_state.value.revision).await.ok()?;
     Graph::from_bytes(&bytes).ok()
 }
 
@@ -249,8 +249,8 @@ async fn cached(directory: &Path, made: &BootDocument) -> Option<Graph> {
 async fn committed(manager: &ManagerEngine) -> Result<Graph, StoreError> {
     let corrupt = |why: String| StoreError::Corrupt(why);
     let nothing = || StoreError::Unavailable("the cluster state is missing from the Swarm".to_owned());
-    let head = manager.head().await?.ok_or_else(nothing)?;
-    let bytes = manager.revision(&head.value.revision).await?;
+    let cluster_state = manager.cluster_state().await?.ok_or_else(nothing)?;
+    let bytes = manager.revision(&cluster_state.value.revision).await?;
     Graph::from_bytes(&bytes).map_err(|error| corrupt(error.to_string()))
 }
 
@@ -379,7 +379,7 @@ const NO_WAY_FROM_HERE: &str = "not reachable from this machine";
 
 #[async_trait]
 impl LeaderDetector for UnreachableHost {
-    async fn look(&self) -> Leadership {
+    async fn observe(&self) -> Leadership {
         Leadership::Unknown(NO_WAY_FROM_HERE.to_owned())
     }
 }
@@ -410,15 +410,15 @@ impl Unreached {
 
 #[async_trait]
 impl Provider for Unreached {
-    async fn anchor(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+    async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         Err(self.says())
     }
 
-    async fn claim_anchor(&self, _cluster: &str, _uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(&self, _cluster: &str, _uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
         Err(self.says())
     }
 
-    async fn release_anchor(&self, _cluster: &str, _uid: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(&self, _cluster: &str, _uid: &ClusterUid) -> Result<(), ProviderError> {
         Err(self.says())
     }
 

@@ -50,15 +50,15 @@ pub(crate) async fn ask_any<M: RemoteManager, T, Answer: Future<Output = Result<
     ask: impl Fn(ManagerEngine) -> Answer,
 ) -> Result<Option<T>, OperatorError> {
     let silent = |error: ProviderError| OperatorError::new(codes::PROVIDER_SILENT, error.to_string());
-    let Some(anchor) = provider.anchor(cluster).await.map_err(silent)? else { return Ok(None) };
-    let inventory = provider.list(&anchor.uid, &[]).await.map_err(silent)?;
+    let Some(cluster_claim) = provider.cluster_claim(cluster).await.map_err(silent)? else { return Ok(None) };
+    let inventory = provider.list(&cluster_claim.uid, &[]).await.map_err(silent)?;
     if !kit_planner::is_formed(&inventory) {
         return Ok(None);
     }
     let mut said = Vec::new();
     // Slots are workers, which do not have the cluster state.
     let running = inventory.machines.iter().filter(|machine| machine.state == MachineState::Running);
-    for member in running.map(|machine| &machine.marks.address).filter(|address| address.slot().is_none()) {
+    for member in running.map(|machine| &machine.ownership.address).filter(|address| address.slot().is_none()) {
         let asked = match machine_of(member).manager().await {
             Ok(manager) => ask(manager).await.map_err(|error| error.to_string()),
             Err(why) => Err(why),
@@ -87,9 +87,9 @@ struct Connected<M>(M);
 
 #[async_trait]
 impl<M: RemoteManager> LeaderDetector for Connected<M> {
-    async fn look(&self) -> Leadership {
+    async fn observe(&self) -> Leadership {
         match self.0.manager().await {
-            Ok(manager) => manager.look().await,
+            Ok(manager) => manager.observe().await,
             Err(why) => Leadership::Unknown(why),
         }
     }
@@ -119,24 +119,24 @@ impl<M: RemoteManager> SwarmControl for Connected<M> {
 
 #[async_trait]
 impl<M: RemoteManager> SpecStore for Connected<M> {
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         match self.0.manager().await {
-            Ok(manager) => manager.head().await,
+            Ok(manager) => manager.cluster_state().await,
             Err(why) => Err(StoreError::Unavailable(why)),
         }
     }
 
-    async fn create_head(&self, head: &ClusterState) -> CommitResult {
+    async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
         match self.0.manager().await {
-            Ok(manager) => manager.create_head(head).await,
+            Ok(manager) => manager.create_state(cluster_state).await,
             // Nothing was sent. The caller may try again.
             Err(why) => CommitResult::Unknown(why),
         }
     }
 
-    async fn update_head(&self, base: StateVersion, head: &ClusterState) -> CommitResult {
+    async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
         match self.0.manager().await {
-            Ok(manager) => manager.update_head(base, head).await,
+            Ok(manager) => manager.update_state(base, cluster_state).await,
             Err(why) => CommitResult::Unknown(why),
         }
     }

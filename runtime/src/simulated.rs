@@ -247,11 +247,11 @@ impl Host for SimulatedHost {
 impl SimulatedHost {
     /// Lets the simulated machines of stateful services follow the orders of this leader, as its join service does for real ones.
     async fn order_services(&self, findings: &[(Address, BootFinding)]) {
-        let Ok(Some(head)) = self.beside.head().await else { return };
-        let Ok(bytes) = self.beside.revision(&head.value.revision).await else { return };
-        let Ok(spec) = spec_of(&bytes, &head.value.revision) else { return };
+        let Ok(Some(cluster_state)) = self.beside.cluster_state().await else { return };
+        let Ok(bytes) = self.beside.revision(&cluster_state.value.revision).await else { return };
+        let Ok(spec) = spec_of(&bytes, &cluster_state.value.revision) else { return };
         // After an error, the next observation tries again.
-        let _ = self.beside.order_services(&kit_planner::memberships(&head.value, &spec, findings));
+        let _ = self.beside.order_services(&kit_planner::memberships(&cluster_state.value, &spec, findings));
     }
 }
 
@@ -339,8 +339,8 @@ impl SimulatedBackend {
     pub fn addresses(&self) -> Result<std::collections::BTreeSet<Address>, OperatorError> {
         self.file
             .with(|cloud| {
-                let machines = cloud.machines().map(|machine| machine.marks.address.clone());
-                let volumes = cloud.volumes().map(|volume| volume.marks.address.clone());
+                let machines = cloud.machines().map(|machine| machine.ownership.address.clone());
+                let volumes = cloud.volumes().map(|volume| volume.ownership.address.clone());
                 machines.chain(volumes).collect()
             })
             .map_err(|error| unusable(&error))
@@ -361,7 +361,7 @@ fn truth_of(cloud: &SimCloud, all: bool) -> Vec<String> {
         }
         let state = crate::operator::machine_state(machine.state);
         let ip = machine.ip.map_or_else(|| "-".to_owned(), |ip| ip.to_string());
-        let mut line = format!("{:<14} {:<16} {} {state}", machine.marks.address.as_str(), ip, machine.id);
+        let mut line = format!("{:<14} {:<16} {} {state}", machine.ownership.address.as_str(), ip, machine.id);
         if machine.frozen {
             line.push_str(", frozen");
         }
@@ -383,7 +383,7 @@ fn truth_of(cloud: &SimCloud, all: bool) -> Vec<String> {
     for volume in cloud.volumes() {
         let holder =
             cloud.holder_of(volume).map_or_else(|| "not attached".to_owned(), |holder| format!("attached to {holder}"));
-        lines.push(format!("{:<14} {} {holder}", volume.marks.address.as_str(), volume.id));
+        lines.push(format!("{:<14} {} {holder}", volume.ownership.address.as_str(), volume.id));
     }
     lines
 }

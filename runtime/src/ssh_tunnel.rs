@@ -21,10 +21,10 @@ use crate::error::OperatorError;
 use crate::own_program::{INSTALL, KITC};
 
 /// Timeout for opening the tunnel: 10 s for the connection, and time for a slow login.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIME_LIMIT: Duration = Duration::from_secs(20);
 
 /// Interval for checking that ssh still runs. A manager that is replaced is back within a minute.
-const LOOKS_EVERY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Timeout for reading the error output of ssh after it has ended.
 const LAST_WORDS: Duration = Duration::from_secs(1);
@@ -219,10 +219,10 @@ impl SshTunnel {
     /// # Errors
     /// If `to` is not such an address, or ssh cannot connect in time.
     pub fn open(to: &str) -> Result<Self, OperatorError> {
-        Self::open_by(&ssh_program(), to, PATIENCE)
+        Self::open_by(&ssh_program(), to, TIME_LIMIT)
     }
 
-    fn open_by(program: &OsStr, to: &str, patience: Duration) -> Result<Self, OperatorError> {
+    fn open_by(program: &OsStr, to: &str, time_limit: Duration) -> Result<Self, OperatorError> {
         let destination = destination(to)?;
         let port = destination.port.map(|port| format!("-p {port} ")).unwrap_or_default();
         let failed = |why: String| {
@@ -232,7 +232,7 @@ impl SshTunnel {
         let directory =
             private_directory().map_err(|error| failed(format!("cannot create a temporary directory: {error}")))?;
         let socket = directory.0.join("docker.sock");
-        let (line, far_s) = SshProcess::open(program, &destination, &socket, patience).map_err(failed)?;
+        let (line, far_s) = SshProcess::open(program, &destination, &socket, time_limit).map_err(failed)?;
         let here_ms = i64::try_from(SystemClock.now().wall_ms).unwrap_or(i64::MAX);
         let line = Arc::new(Mutex::new(line));
         let others = Arc::new(Mutex::new(Others::default()));
@@ -244,7 +244,7 @@ impl SshTunnel {
                 let all = std::iter::once(None).chain(ips.into_iter().map(Some));
                 all.into_iter().find_map(|ip| {
                     let to = ip.map_or_else(|| destination.clone(), |ip| destination.at(ip));
-                    let (line, _) = SshProcess::open(&program, &to, &socket, patience).ok()?;
+                    let (line, _) = SshProcess::open(&program, &to, &socket, time_limit).ok()?;
                     held(&others).current = ip;
                     Some(line)
                 })
@@ -369,7 +369,7 @@ pub(crate) async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>,
 
 impl SshProcess {
     /// Starts ssh, which forwards the manager's socket to `socket`. Also returns the manager's time, in seconds since 1970.
-    fn open(program: &OsStr, to: &Destination, socket: &Path, patience: Duration) -> Result<(Self, i64), String> {
+    fn open(program: &OsStr, to: &Destination, socket: &Path, time_limit: Duration) -> Result<(Self, i64), String> {
         // An earlier ssh process may have left it.
         let _ = std::fs::remove_file(socket);
         let mut command = ssh_to(program, to);
@@ -402,12 +402,12 @@ impl SshProcess {
             // After the timeout, the channel is closed.
             let _ = tell.send(time.filter(|_| open));
         });
-        let outcome = told.recv_timeout(patience);
+        let outcome = told.recv_timeout(time_limit);
         if let Ok(Some(far_s)) = outcome {
             return Ok((line, far_s));
         }
         drop(line);
-        let late = outcome.is_err().then(|| format!("no connection within {} s", patience.as_secs()));
+        let late = outcome.is_err().then(|| format!("no connection within {} s", time_limit.as_secs()));
         // A child process of ssh may keep the pipe open.
         let said = complaint.recv_timeout(LAST_WORDS).unwrap_or_default();
         Err(late.unwrap_or_else(|| last_words(&said)))
@@ -417,7 +417,7 @@ impl SshProcess {
 /// Opens the tunnel `again` whenever its ssh process has ended, until the tunnel is dropped.
 fn keep(line: &Weak<Mutex<SshProcess>>, again: impl Fn() -> Option<SshProcess>) {
     loop {
-        thread::sleep(LOOKS_EVERY);
+        thread::sleep(POLL_INTERVAL);
         let Some(ended) = line.upgrade().map(|line| matches!(held(&line).ssh.try_wait(), Ok(Some(_)))) else { return };
         // The lock is free during this, so that dropping the tunnel does not wait.
         if ended
@@ -600,7 +600,7 @@ mod tests {
         let way =
             SshTunnel::open_by(ssh.path().join("ssh").as_os_str(), "ssh://m1/d.sock", Duration::from_secs(5)).unwrap();
         let leads_to = || std::fs::read_link(way.engine().socket()).ok();
-        let until = std::time::Instant::now() + 5 * LOOKS_EVERY;
+        let until = std::time::Instant::now() + 5 * POLL_INTERVAL;
         while leads_to().as_deref() != Some(Path::new("/d.sock-2")) {
             assert!(std::time::Instant::now() < until, "it leads to {:?}", leads_to());
             thread::sleep(Duration::from_millis(50));
@@ -618,7 +618,7 @@ mod tests {
             SshTunnel::open_by(ssh.path().join("ssh").as_os_str(), "ssh://admin@m1", Duration::from_secs(5)).unwrap();
         let other: IpAddr = [10, 0, 0, 2].into();
         way.add_managers(vec![other]);
-        let until = std::time::Instant::now() + 5 * LOOKS_EVERY;
+        let until = std::time::Instant::now() + 5 * POLL_INTERVAL;
         while way.detour() != Some(other) {
             assert!(std::time::Instant::now() < until, "it leads to {:?}", std::fs::read_link(way.engine().socket()));
             thread::sleep(Duration::from_millis(50));

@@ -56,7 +56,7 @@ impl StateDirectory {
 
     /// Returns the cached cluster state. None if there is none, or it cannot be read.
     #[must_use]
-    pub fn cached_head(&self) -> Option<Versioned<ClusterState>> {
+    pub fn cached_state(&self) -> Option<Versioned<ClusterState>> {
         let bytes = atomic_file::read_limited(&self.path.join("head.json"), 2 * MAX_STATE_BYTES).ok()??;
         serde_json::from_slice(&bytes).ok()
     }
@@ -65,8 +65,8 @@ impl StateDirectory {
     ///
     /// # Errors
     /// If the file cannot be written.
-    pub fn cache_head(&self, head: &Versioned<ClusterState>) -> io::Result<()> {
-        atomic_file::replace(&self.path.join("head.json"), &serde_json::to_vec(head)?)
+    pub fn cache_state(&self, cluster_state: &Versioned<ClusterState>) -> io::Result<()> {
+        atomic_file::replace(&self.path.join("head.json"), &serde_json::to_vec(cluster_state)?)
     }
 
     /// Writes a file for display, without a sync.
@@ -81,7 +81,7 @@ impl StateDirectory {
     ///
     /// # Errors
     /// If it exists and cannot be read.
-    pub fn look<T: DeserializeOwned>(path: &Path, name: &str) -> io::Result<Option<T>> {
+    pub fn observe<T: DeserializeOwned>(path: &Path, name: &str) -> io::Result<Option<T>> {
         atomic_file::read_limited(&path.join(name), MAX_FILE_BYTES)?
             .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
             .transpose()

@@ -25,7 +25,8 @@ const MEMORY_EVERY_MS: u64 = 5_000;
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PublishedStatus {
     /// Member of the controller.
-    pub replica: Address,
+    #[serde(rename = "replica")]
+    pub controller: Address,
     /// Boot ID of its machine.
     pub boot_id: BootId,
     /// Process ID.
@@ -43,7 +44,8 @@ pub struct PublishedStatus {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct PublishedState {
     /// Member of the controller.
-    pub replica: Address,
+    #[serde(rename = "replica")]
+    pub controller: Address,
     /// Boot ID of its machine. The times in the state are those of its boot clock.
     pub boot_id: BootId,
     /// Time of the last write, in milliseconds since 1970.
@@ -57,7 +59,7 @@ pub struct PublishedState {
 /// # Errors
 /// If the file cannot be read.
 pub fn status_in(directory: &Path) -> std::io::Result<Option<PublishedStatus>> {
-    StateDirectory::look(directory, STATUS)
+    StateDirectory::observe(directory, STATUS)
 }
 
 /// Returns the reconcile state of the controller with this directory. None if it has not published one.
@@ -65,7 +67,7 @@ pub fn status_in(directory: &Path) -> std::io::Result<Option<PublishedStatus>> {
 /// # Errors
 /// If the file cannot be read.
 pub fn memory_in(directory: &Path) -> std::io::Result<Option<PublishedState>> {
-    StateDirectory::look(directory, MEMORY)
+    StateDirectory::observe(directory, MEMORY)
 }
 
 pub(crate) struct StatusFile {
@@ -95,7 +97,7 @@ impl StatusFile {
             return;
         }
         let shown = PublishedStatus {
-            replica: self.member.clone(),
+            controller: self.member.clone(),
             boot_id: self.boot_id.clone(),
             process: std::process::id(),
             wall_ms: now.wall_ms,
@@ -128,7 +130,7 @@ impl MemoryFile {
             return;
         }
         let shown = PublishedState {
-            replica: self.member.clone(),
+            controller: self.member.clone(),
             boot_id: self.boot_id.clone(),
             wall_ms: now.wall_ms,
             memory: memory.clone(),

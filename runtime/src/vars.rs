@@ -21,7 +21,7 @@ const MAX_VARS_BYTES: usize = 256 << 10;
 const MAX_NAME_BYTES: usize = 128;
 
 /// Timeout for the lock of another process, which writes a small file.
-const LOCK_PATIENCE: Duration = Duration::from_secs(10);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Kind of the file, in its first line.
 const KIND: &str = "kit-vars";
@@ -83,7 +83,7 @@ impl VarsStore {
         let failed = |error: &std::io::Error| unreadable(&path, &error.to_string());
         private_directory::create(&self.directory).map_err(|error| failed(&error))?;
         let _lock =
-            FileLock::take(&self.directory.join("vars.lock"), LOCK_PATIENCE).await.map_err(|error| failed(&error))?;
+            FileLock::take(&self.directory.join("vars.lock"), LOCK_TIMEOUT).await.map_err(|error| failed(&error))?;
         let mut vars = self.read()?;
         let before = vars.values.clone();
         for (name, value) in changes {

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_model::Address;
 
-use crate::cluster::Place;
+use crate::cluster::ClusterArgs;
 use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
@@ -31,7 +31,7 @@ pub(crate) struct Aws {
     things: Vec<(Address, String)>,
 
     #[command(flatten)]
-    place: Place,
+    place: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -84,8 +84,8 @@ impl Aws {
                     return Err(failure(why).with_help(help));
                 }
             }
-            let anchor = operator.anchor().await?;
-            let uid = anchor.as_ref().map(|anchor| &anchor.uid);
+            let cluster_claim = operator.cluster_claim().await?;
+            let uid = cluster_claim.as_ref().map(|cluster_claim| &cluster_claim.uid);
             let found = provider.look_at(uid, &spec, &wanted).await.map_err(|error| failure(error.message))?;
             for (address, what) in &found {
                 let line = format!("= {address:<16} adopt {}, {what}", wanted[address]);

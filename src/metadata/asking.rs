@@ -9,10 +9,10 @@ use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::codes;
 use crate::console::Console;
-use crate::data_sources::{Asked, Asker};
+use crate::data_sources::{Asked, DataSourceResolver};
 use crate::failure::Failure;
 use crate::findings::Findings;
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::{files, formats};
 
 /// Prefix of the values that operators set for a cluster.
@@ -51,7 +51,7 @@ impl Question {
     pub(super) fn new(
         path: &str,
         file: Option<&Path>,
-        given: &Given,
+        given: &InputArgs,
         console: &mut Console,
     ) -> Result<Question, Failure> {
         Question::read(path, Written::Path, file, given)?.sound(console)
@@ -67,7 +67,7 @@ impl Question {
         Ok(question)
     }
 
-    fn read(path: &str, by: Written<'_>, file: Option<&Path>, given: &Given) -> Result<Question, Failure> {
+    fn read(path: &str, by: Written<'_>, file: Option<&Path>, given: &InputArgs) -> Result<Question, Failure> {
         let written = path.strip_prefix("meta.").unwrap_or(path);
         let mut findings = Findings::default();
         let (name, own) = match file {
@@ -113,7 +113,7 @@ impl Question {
         clusters: &Path,
         console: &mut Console,
     ) -> Result<(Value, Option<Asked>), Failure> {
-        let mut asker = Asker::new(&self.file, clusters);
+        let mut asker = DataSourceResolver::new(&self.file, clusters);
         match self.ask(&mut asker) {
             Some(value) => Ok((value, asker.into_asked().into_values().next_back())),
             None => {
@@ -156,7 +156,7 @@ impl Question {
         })
     }
 
-    fn ask(&mut self, asker: &mut Asker) -> Option<Value> {
+    fn ask(&mut self, asker: &mut DataSourceResolver) -> Option<Value> {
         // One more than the rounds: the last iteration ends with a value or an error.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
             match evaluate(&mut self.findings.sources, self.root, &self.inputs, NAME) {
@@ -230,19 +230,19 @@ fn is_path(text: &str, written: &str) -> Result<(), Failure> {
 }
 
 /// Returns the answer of a path. None on any error.
-pub(super) fn value_if_any(path: &str, file: Option<&Path>, given: &Given, clusters: &Path) -> Option<Value> {
+pub(super) fn value_if_any(path: &str, file: Option<&Path>, given: &InputArgs, clusters: &Path) -> Option<Value> {
     let mut question = Question::read(path, Written::Path, file, given).ok()?;
     if question.findings.has_errors() {
         return None;
     }
-    question.ask(&mut Asker::new(&question.file.clone(), clusters))
+    question.ask(&mut DataSourceResolver::new(&question.file.clone(), clusters))
 }
 
 /// Checks an assignment against the declarations of the file. Returns the name of the file's cluster.
 pub(super) fn checked_value(
     assignment: &str,
     file: &Path,
-    given: &Given,
+    given: &InputArgs,
     console: &mut Console,
 ) -> Result<String, Failure> {
     let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));

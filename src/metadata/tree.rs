@@ -14,7 +14,7 @@ use crate::failure::Failure;
 use crate::files;
 use crate::findings::Findings;
 use crate::formats::{self, Format};
-use crate::inputs::Given;
+use crate::inputs::InputArgs;
 use crate::printable::printable;
 
 /// Prefixes of data sources that need no network, so that `tree` can show their values.
@@ -129,7 +129,7 @@ fn write_node(
     node: &MetadataNode,
     depth: usize,
     file: Option<&Path>,
-    given: &Given,
+    given: &InputArgs,
     lines: &mut Vec<(String, Option<String>)>,
 ) {
     let indent = "  ".repeat(depth);
@@ -168,7 +168,7 @@ fn declaration(node: &MetadataNode) -> String {
 }
 
 /// Returns the value of a leaf, if it needs no network. None for a secret, and if there is no answer.
-fn cheap_value(node: &MetadataNode, file: Option<&Path>, given: &Given) -> Option<kit_graph::Value> {
+fn cheap_value(node: &MetadataNode, file: Option<&Path>, given: &InputArgs) -> Option<kit_graph::Value> {
     let MetadataKind::Leaf { params: None, secret: false, .. } = &node.kind else { return None };
     if !CHEAP.iter().any(|cheap| node.path.starts_with(cheap)) {
         return None;
@@ -176,7 +176,7 @@ fn cheap_value(node: &MetadataNode, file: Option<&Path>, given: &Given) -> Optio
     asking::value_if_any(&node.path, file, given, &kept_by_default())
 }
 
-fn in_json(node: &MetadataNode, file: Option<&Path>, given: &Given) -> serde_json::Value {
+fn in_json(node: &MetadataNode, file: Option<&Path>, given: &InputArgs) -> serde_json::Value {
     let mut entry = json!({ "name": node.name, "path": node.path, "documentation": node.doc });
     match &node.kind {
         MetadataKind::Branch(inner) => {

@@ -171,11 +171,11 @@ async fn attached(world: &impl CloudWorld, id: &str, ip: u8) -> (Volume, Machine
     let volume = volume(world, id).await;
     let machine = runs(world, id, &request_of(world, id, 1, ip, true)).await;
     // Some clouds create the machine with its volume.
-    if list(world).await.volume_of(&volume.marks.address).is_some_and(|volume| volume.holder().is_none()) {
+    if list(world).await.volume_of(&volume.ownership.address).is_some_and(|volume| volume.holder().is_none()) {
         done(world, Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() }).await;
     }
     until(world, "attached volume", |seen| {
-        let held = seen.volume_of(&volume.marks.address)?.holder()?;
+        let held = seen.volume_of(&volume.ownership.address)?.holder()?;
         (held.attached && held.machine == machine).then_some(())
     })
     .await;
@@ -185,22 +185,22 @@ async fn attached(world: &impl CloudWorld, id: &str, ip: u8) -> (Volume, Machine
 /// A second claim returns the first one.
 pub async fn cluster_name_is_claimed_once(world: &impl CloudWorld) {
     let (provider, cluster) = (world.provider(), world.cluster());
-    assert_eq!(provider.anchor(&cluster).await, Ok(None));
+    assert_eq!(provider.cluster_claim(&cluster).await, Ok(None));
     for uid in ["first", "second"] {
-        assert_eq!(provider.claim_anchor(&cluster, uid.into()).await.expect("a claim").uid, "first".into());
+        assert_eq!(provider.claim_cluster(&cluster, uid.into()).await.expect("a claim").uid, "first".into());
     }
-    assert_eq!(provider.anchor(&cluster).await.expect("readable").expect("claimed").uid, "first".into());
-    provider.release_anchor(&cluster, &"first".into()).await.expect("released");
+    assert_eq!(provider.cluster_claim(&cluster).await.expect("readable").expect("claimed").uid, "first".into());
+    provider.release_cluster(&cluster, &"first".into()).await.expect("released");
 }
 
 /// Another UID cannot release it.
 pub async fn only_the_owner_releases_a_cluster_name(world: &impl CloudWorld) {
     let (provider, cluster) = (world.provider(), world.cluster());
-    provider.claim_anchor(&cluster, "mine".into()).await.expect("a claim");
-    let _refused_or_ignored = provider.release_anchor(&cluster, &"other".into()).await;
-    assert!(provider.anchor(&cluster).await.expect("readable").is_some());
-    provider.release_anchor(&cluster, &"mine".into()).await.expect("released");
-    assert_eq!(provider.anchor(&cluster).await, Ok(None));
+    provider.claim_cluster(&cluster, "mine".into()).await.expect("a claim");
+    let _refused_or_ignored = provider.release_cluster(&cluster, &"other".into()).await;
+    assert!(provider.cluster_claim(&cluster).await.expect("readable").is_some());
+    provider.release_cluster(&cluster, &"mine".into()).await.expect("released");
+    assert_eq!(provider.cluster_claim(&cluster).await, Ok(None));
 }
 
 /// The lease check is the last step before a request.
@@ -277,10 +277,10 @@ pub async fn new_machine_runs_with_its_tags(world: &impl CloudWorld) {
     running(world, "a", 1).await;
     let machine = live(&list(world).await, "a", MachineState::Running).expect("a running machine");
     assert_eq!(machine.ip, asked.ip);
-    assert_eq!(machine.marks.uid, world.uid());
-    assert_eq!(machine.marks.generation, asked.generation);
-    assert_eq!(machine.marks.content, asked.content);
-    assert_eq!(machine.marks.token, asked.token);
+    assert_eq!(machine.ownership.uid, world.uid());
+    assert_eq!(machine.ownership.generation, asked.generation);
+    assert_eq!(machine.ownership.content, asked.content);
+    assert_eq!(machine.ownership.token, asked.token);
 }
 
 /// A late request does no harm.
@@ -305,7 +305,7 @@ pub async fn volume_has_one_machine(world: &impl CloudWorld) {
     assert_eq!(error.class, ErrorClass::Conflict);
     done(world, Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() }).await;
     let seen = list(world).await;
-    let held = seen.volume_of(&volume.marks.address).and_then(|volume| volume.holder()).expect("attached");
+    let held = seen.volume_of(&volume.ownership.address).and_then(|volume| volume.holder()).expect("attached");
     assert_eq!((&held.machine, held.attached), (&machine, true));
 }
 
@@ -317,7 +317,7 @@ pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWor
     world.pass(world.patience_ms()).await;
     let seen = list(world).await;
     assert_eq!(
-        seen.volume_of(&volume.marks.address).and_then(|held| held.holder()).expect("attached").machine,
+        seen.volume_of(&volume.ownership.address).and_then(|held| held.holder()).expect("attached").machine,
         machine
     );
 }
@@ -327,7 +327,7 @@ pub async fn volume_survives_its_machine(world: &impl CloudWorld) {
     let (volume, machine) = attached(world, "a", 1).await;
     terminated(world, "a", &machine).await;
     world.pass(world.patience_ms()).await;
-    let address = &volume.marks.address;
+    let address = &volume.ownership.address;
     if list(world).await.volume_of(address).is_some_and(|volume| volume.holder().is_some()) {
         done(world, Action::ForceDetach { volume: volume.id.clone(), machine }).await;
     }
@@ -344,7 +344,8 @@ pub async fn formed_tag_of_a_volume_is_permanent(world: &impl CloudWorld) {
     for _ in 0..2 {
         done(world, Action::MarkFormed { volume: volume.id.clone() }).await;
     }
-    until(world, "tag", |seen| seen.volume_of(&volume.marks.address).filter(|volume| volume.formed).map(|_| ())).await;
+    until(world, "tag", |seen| seen.volume_of(&volume.ownership.address).filter(|volume| volume.formed).map(|_| ()))
+        .await;
 }
 
 /// It belongs to no member, and only an operator removes it.

@@ -15,10 +15,10 @@ pub trait StoreWorld: Send + Sync {
 /// Size that every store refuses.
 const BEYOND_EVERY_LIMIT: usize = 64 << 20;
 
-fn head(epoch: u64) -> ClusterState {
-    let mut head = ClusterState::first("contract".into(), "sha256:0".into());
-    head.epoch.0 = epoch;
-    head
+fn cluster_state(epoch: u64) -> ClusterState {
+    let mut cluster_state = ClusterState::first("contract".into(), "sha256:0".into());
+    cluster_state.epoch.0 = epoch;
+    cluster_state
 }
 
 fn committed(result: &CommitResult) -> StateVersion {
@@ -29,7 +29,7 @@ fn committed(result: &CommitResult) -> StateVersion {
 }
 
 async fn read(store: &dyn SpecStore) -> Versioned<ClusterState> {
-    store.head().await.expect("readable").expect("a cluster state")
+    store.cluster_state().await.expect("readable").expect("a cluster state")
 }
 
 fn revision_of(bytes: &[u8]) -> RevisionId {
@@ -38,58 +38,58 @@ fn revision_of(bytes: &[u8]) -> RevisionId {
 
 /// A missing cluster state is not an error.
 pub async fn new_store_has_no_cluster_state(world: &impl StoreWorld) {
-    assert_eq!(world.store().head().await, Ok(None));
+    assert_eq!(world.store().cluster_state().await, Ok(None));
 }
 
 /// A second creation is refused.
 pub async fn cluster_state_is_created_once(world: &impl StoreWorld) {
     let store = world.store();
-    let version = committed(&store.create_head(&head(1)).await);
-    assert_eq!(store.create_head(&head(2)).await, CommitResult::Stale);
-    assert_eq!(read(store).await, Versioned { version, value: head(1) });
+    let version = committed(&store.create_state(&cluster_state(1)).await);
+    assert_eq!(store.create_state(&cluster_state(2)).await, CommitResult::Stale);
+    assert_eq!(read(store).await, Versioned { version, value: cluster_state(1) });
 }
 
 /// The next read returns the committed state with its version.
 pub async fn committed_state_is_read_back(world: &impl StoreWorld) {
     let store = world.store();
-    let first = committed(&store.create_head(&head(1)).await);
-    let version = committed(&store.update_head(first, &head(2)).await);
-    assert_eq!(read(store).await, Versioned { version, value: head(2) });
+    let first = committed(&store.create_state(&cluster_state(1)).await);
+    let version = committed(&store.update_state(first, &cluster_state(2)).await);
+    assert_eq!(read(store).await, Versioned { version, value: cluster_state(2) });
 }
 
 /// An update must name the current version.
 pub async fn outdated_version_is_refused(world: &impl StoreWorld) {
     let store = world.store();
-    let first = committed(&store.create_head(&head(1)).await);
-    committed(&store.update_head(first, &head(2)).await);
-    assert_eq!(store.update_head(first, &head(3)).await, CommitResult::Stale);
+    let first = committed(&store.create_state(&cluster_state(1)).await);
+    committed(&store.update_state(first, &cluster_state(2)).await);
+    assert_eq!(store.update_state(first, &cluster_state(3)).await, CommitResult::Stale);
 }
 
 /// A refused update is never committed later.
 pub async fn refused_update_changes_nothing(world: &impl StoreWorld) {
     let store = world.store();
-    let first = committed(&store.create_head(&head(1)).await);
-    let second = committed(&store.update_head(first, &head(2)).await);
-    assert_eq!(store.update_head(first, &head(3)).await, CommitResult::Stale);
-    assert_eq!(read(store).await, Versioned { version: second, value: head(2) });
-    let third = committed(&store.update_head(second, &head(4)).await);
-    assert_eq!(read(store).await, Versioned { version: third, value: head(4) });
+    let first = committed(&store.create_state(&cluster_state(1)).await);
+    let second = committed(&store.update_state(first, &cluster_state(2)).await);
+    assert_eq!(store.update_state(first, &cluster_state(3)).await, CommitResult::Stale);
+    assert_eq!(read(store).await, Versioned { version: second, value: cluster_state(2) });
+    let third = committed(&store.update_state(second, &cluster_state(4)).await);
+    assert_eq!(read(store).await, Versioned { version: third, value: cluster_state(4) });
 }
 
 /// An update does not create the cluster state.
 pub async fn update_before_creation_is_refused(world: &impl StoreWorld) {
     let store = world.store();
-    assert_eq!(store.update_head(StateVersion(1), &head(1)).await, CommitResult::Stale);
-    assert_eq!(store.head().await, Ok(None));
+    assert_eq!(store.update_state(StateVersion(1), &cluster_state(1)).await, CommitResult::Stale);
+    assert_eq!(store.cluster_state().await, Ok(None));
 }
 
 /// The same content gets a new version.
 pub async fn versions_never_repeat(world: &impl StoreWorld) {
     let store = world.store();
-    let mut version = committed(&store.create_head(&head(1)).await);
+    let mut version = committed(&store.create_state(&cluster_state(1)).await);
     let mut seen = vec![version];
     for _ in 0..20 {
-        version = committed(&store.update_head(version, &head(1)).await);
+        version = committed(&store.update_state(version, &cluster_state(1)).await);
         assert!(!seen.contains(&version), "version {version} is repeated");
         seen.push(version);
     }
@@ -98,9 +98,9 @@ pub async fn versions_never_repeat(world: &impl StoreWorld) {
 /// Concurrent updates of one version exclude each other.
 pub async fn one_of_two_concurrent_updates_is_committed(world: &impl StoreWorld) {
     let store = world.store();
-    let first = committed(&store.create_head(&head(1)).await);
-    let (two, three) = (head(2), head(3));
-    let (one, other) = join(store.update_head(first, &two), store.update_head(first, &three)).await;
+    let first = committed(&store.create_state(&cluster_state(1)).await);
+    let (two, three) = (cluster_state(2), cluster_state(3));
+    let (one, other) = join(store.update_state(first, &two), store.update_state(first, &three)).await;
     let expected = match (&one, &other) {
         (CommitResult::Committed(version), CommitResult::Stale) => Versioned { version: *version, value: two },
         (CommitResult::Stale, CommitResult::Committed(version)) => Versioned { version: *version, value: three },
@@ -112,12 +112,12 @@ pub async fn one_of_two_concurrent_updates_is_committed(world: &impl StoreWorld)
 /// The former state stays.
 pub async fn too_large_state_is_not_committed(world: &impl StoreWorld) {
     let store = world.store();
-    let version = committed(&store.create_head(&head(1)).await);
-    let mut large = head(2);
+    let version = committed(&store.create_state(&cluster_state(1)).await);
+    let mut large = cluster_state(2);
     large.paused = Some("x".repeat(MAX_STATE_BYTES));
-    let result = store.update_head(version, &large).await;
+    let result = store.update_state(version, &large).await;
     assert!(!matches!(result, CommitResult::Committed(_)), "more than {MAX_STATE_BYTES} bytes: {result:?}");
-    assert_eq!(read(store).await, Versioned { version, value: head(1) });
+    assert_eq!(read(store).await, Versioned { version, value: cluster_state(1) });
 }
 
 /// A revision has the same bytes. Storing it again succeeds.

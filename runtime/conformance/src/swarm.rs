@@ -29,9 +29,9 @@ pub trait SwarmWorld: Send + Sync {
 const LOOKS: u64 = 60;
 
 /// Waits until `look` returns a value.
-async fn until<W: SwarmWorld, T>(world: &W, what: &str, look: impl AsyncFn() -> Option<T>) -> T {
+async fn until<W: SwarmWorld, T>(world: &W, what: &str, observe: impl AsyncFn() -> Option<T>) -> T {
     for _ in 0..=LOOKS {
-        if let Some(seen) = look().await {
+        if let Some(seen) = observe().await {
             return seen;
         }
         world.pass(world.patience_ms().div_ceil(LOOKS)).await;
@@ -44,7 +44,7 @@ async fn leader_among<W: SwarmWorld>(world: &W, indices: &[usize]) -> usize {
     until(world, "leader", async || {
         for index in indices {
             let manager = &world.managers()[*index].1;
-            if manager.look().await == Leadership::Leader && manager.nodes().await.is_ok() {
+            if manager.observe().await == Leadership::Leader && manager.nodes().await.is_ok() {
                 return Some(*index);
             }
         }
@@ -70,8 +70,8 @@ async fn node_of<W: SwarmWorld>(world: &W, via: usize, address: &Address) -> Nod
     found.expect("a node")
 }
 
-async fn head<W: SwarmWorld>(world: &W, via: usize) -> Versioned<ClusterState> {
-    world.managers()[via].1.head().await.expect("readable").expect("a cluster state")
+async fn cluster_state<W: SwarmWorld>(world: &W, via: usize) -> Versioned<ClusterState> {
+    world.managers()[via].1.cluster_state().await.expect("readable").expect("a cluster state")
 }
 
 async fn send<W: SwarmWorld>(world: &W, via: usize, action: Action) -> Outcome {
@@ -94,7 +94,7 @@ pub async fn followers_name_the_leader(world: &impl SwarmWorld) {
     let leader = leader(world).await;
     let address = world.managers()[leader].0.clone();
     for other in others(leader) {
-        assert_eq!(world.managers()[other].1.look().await, Leadership::Follower(Some(address.clone())));
+        assert_eq!(world.managers()[other].1.observe().await, Leadership::Follower(Some(address.clone())));
     }
 }
 
@@ -113,24 +113,24 @@ pub async fn all_managers_list_the_same_voters(world: &impl SwarmWorld) {
 /// A commit through a follower is visible everywhere.
 pub async fn committed_state_is_read_on_all_managers(world: &impl SwarmWorld) {
     let via = others(leader(world).await)[0];
-    let mut changed = head(world, via).await;
+    let mut changed = cluster_state(world, via).await;
     changed.value.epoch.0 += 1;
-    let CommitResult::Committed(version) = world.managers()[via].1.update_head(changed.version, &changed.value).await
+    let CommitResult::Committed(version) = world.managers()[via].1.update_state(changed.version, &changed.value).await
     else {
         panic!("expected a commit")
     };
     for through in 0..3 {
-        assert_eq!(head(world, through).await, Versioned { version, value: changed.value.clone() });
+        assert_eq!(cluster_state(world, through).await, Versioned { version, value: changed.value.clone() });
     }
 }
 
 /// The loss of the leader loses no commit.
 pub async fn new_leader_has_the_committed_state(world: &impl SwarmWorld) {
     let first = leader(world).await;
-    let before = head(world, first).await;
+    let before = cluster_state(world, first).await;
     world.kill(&world.managers()[first].0).await;
     let next = leader_among(world, &others(first)).await;
-    assert_eq!(head(world, next).await, before);
+    assert_eq!(cluster_state(world, next).await, before);
 }
 
 /// Running nodes may be unknown for a while, but never down.
@@ -155,18 +155,18 @@ pub async fn only_the_lost_node_is_down_after_an_election(world: &impl SwarmWorl
 pub async fn partitioned_leader_commits_nothing(world: &impl SwarmWorld) {
     let old = leader(world).await;
     let (address, manager) = &world.managers()[old];
-    let mut stale = head(world, old).await;
+    let mut stale = cluster_state(world, old).await;
     world.cut(address).await;
     let new = leader_among(world, &others(old)).await;
-    let before = head(world, new).await;
+    let before = cluster_state(world, new).await;
     stale.value.epoch.0 += 100;
-    let result = manager.update_head(stale.version, &stale.value).await;
+    let result = manager.update_state(stale.version, &stale.value).await;
     assert!(!matches!(result, CommitResult::Committed(_)), "{result:?}");
-    assert_eq!(head(world, new).await, before);
+    assert_eq!(cluster_state(world, new).await, before);
     world.mend().await;
     world.pass(world.patience_ms()).await;
     let new = leader(world).await;
-    let after = head(world, new).await;
+    let after = cluster_state(world, new).await;
     let late = matches!(result, CommitResult::Unknown(_)) && after.value == stale.value;
     assert!(after == before || late, "{result:?}, and then {after:?} after {before:?}");
 }
@@ -176,33 +176,33 @@ pub async fn reconnected_leader_follows(world: &impl SwarmWorld) {
     let old = leader(world).await;
     world.cut(&world.managers()[old].0).await;
     let new = leader_among(world, &others(old)).await;
-    let mut changed = head(world, new).await;
+    let mut changed = cluster_state(world, new).await;
     changed.value.epoch.0 += 1;
-    let result = world.managers()[new].1.update_head(changed.version, &changed.value).await;
+    let result = world.managers()[new].1.update_state(changed.version, &changed.value).await;
     assert!(matches!(result, CommitResult::Committed(_)), "{result:?}");
     world.mend().await;
     until(world, "follower", async || {
         let manager = &world.managers()[old].1;
-        matches!(manager.look().await, Leadership::Follower(Some(_))).then_some(())
+        matches!(manager.observe().await, Leadership::Follower(Some(_))).then_some(())
     })
     .await;
-    assert_eq!(head(world, old).await.value, changed.value);
+    assert_eq!(cluster_state(world, old).await.value, changed.value);
 }
 
 /// One of three managers cannot commit.
 pub async fn nothing_is_committed_without_a_majority(world: &impl SwarmWorld) {
     let last = leader(world).await;
-    let before = head(world, last).await;
+    let before = cluster_state(world, last).await;
     for other in others(last) {
         world.kill(&world.managers()[other].0).await;
     }
     let manager = &world.managers()[last].1;
     for _ in 0..2 {
-        let result = manager.update_head(before.version, &before.value).await;
+        let result = manager.update_state(before.version, &before.value).await;
         assert!(!matches!(result, CommitResult::Committed(_)), "{result:?}");
         world.pass(world.patience_ms()).await;
     }
-    assert_ne!(manager.look().await, Leadership::Leader);
+    assert_ne!(manager.observe().await, Leadership::Leader);
 }
 
 /// A change must name the current version of the node.
@@ -272,7 +272,7 @@ pub async fn drained_node_loses_its_tasks(world: &impl SwarmWorld) {
 pub async fn stopped_docker_no_longer_leads(world: &impl SwarmWorld) {
     let first = leader(world).await;
     world.managers()[first].1.stop_local_engine().await.expect("stopped");
-    assert_ne!(world.managers()[first].1.look().await, Leadership::Leader);
+    assert_ne!(world.managers()[first].1.observe().await, Leadership::Leader);
     let next = leader_among(world, &others(first)).await;
     assert_ne!(next, first);
 }

@@ -29,9 +29,9 @@ pub struct Observation {
     /// Leadership, as reported by the local Docker Engine.
     pub leadership: Leadership,
     /// Cluster state, or `Ok(None)` if the store has none.
-    pub head: Result<Option<Versioned<ClusterState>>, StoreError>,
+    pub cluster_state: Result<Option<Versioned<ClusterState>>, StoreError>,
     /// Error of a cluster state that this version cannot parse.
-    pub head_unreadable: Option<StateError>,
+    pub state_unreadable: Option<StateError>,
     /// Machines and volumes, in a full observation.
     pub inventory: Option<Result<Arc<Inventory>, String>>,
     /// Nodes of the Swarm, in a full observation.
@@ -39,7 +39,7 @@ pub struct Observation {
     /// Boot reports of machines, if this is the leader.
     pub boot_findings: Vec<(Address, BootFinding)>,
     /// Claim of the cluster name, in a full observation.
-    pub anchor: Option<ClusterClaim>,
+    pub cluster_claim: Option<ClusterClaim>,
 }
 
 /// Event for the reconciler.
@@ -51,7 +51,7 @@ pub enum Event {
     Observed(EffectId, Box<Observation>),
     /// Answer to [`Effect::LoadRevision`].
     Revision(EffectId, RevisionId, Result<Arc<Spec>, String>),
-    /// Answer to [`Effect::CommitHead`] or [`Effect::CreateHead`].
+    /// Answer to [`Effect::CommitState`] or [`Effect::CreateState`].
     Committed(EffectId, CommitResult),
     /// Answer to [`Effect::Mutate`].
     Called(CallId, Outcome),
@@ -81,22 +81,22 @@ pub enum Effect {
         revision: RevisionId,
     },
     /// Writes the first cluster state. Only the first manager does.
-    CreateHead {
+    CreateState {
         /// Number.
         id: EffectId,
         /// New cluster state.
-        head: Box<ClusterState>,
+        cluster_state: Box<ClusterState>,
         /// Revision of the boot document, to be stored first.
         revision: RevisionId,
     },
     /// Replaces the cluster state.
-    CommitHead {
+    CommitState {
         /// Number.
         id: EffectId,
         /// Version to replace.
         base: StateVersion,
         /// New cluster state.
-        head: Box<ClusterState>,
+        cluster_state: Box<ClusterState>,
     },
     /// Sends a request, if the lease guard still allows it.
     Mutate(Call),

@@ -106,7 +106,8 @@ pub struct Machine {
     /// Provider's ID.
     pub id: MachineId,
     /// Ownership tags.
-    pub marks: OwnershipTags,
+    #[serde(rename = "marks")]
+    pub ownership: OwnershipTags,
     /// State.
     pub state: MachineState,
     /// Private IP address, which it keeps until it is terminated.
@@ -147,7 +148,8 @@ pub struct Volume {
     /// Provider's ID.
     pub id: VolumeId,
     /// Ownership tags.
-    pub marks: OwnershipTags,
+    #[serde(rename = "marks")]
+    pub ownership: OwnershipTags,
     /// State.
     pub state: VolumeState,
     /// True if it has the write-once tag of a formed Swarm.
@@ -244,7 +246,7 @@ pub struct UnmanagedResource {
 impl Inventory {
     /// Returns the machines of `address`, including terminated ones.
     pub fn machines_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Machine> {
-        self.machines.iter().filter(move |machine| machine.marks.address == *address)
+        self.machines.iter().filter(move |machine| machine.ownership.address == *address)
     }
 
     /// True if the machine is a host that does not answer.
@@ -261,7 +263,7 @@ impl Inventory {
     /// Returns the volume of `address`.
     #[must_use]
     pub fn volume_of(&self, address: &Address) -> Option<&Volume> {
-        self.volumes.iter().find(|volume| volume.marks.address == *address)
+        self.volumes.iter().find(|volume| volume.ownership.address == *address)
     }
 }
 

@@ -12,7 +12,7 @@ use crate::identity::{Address, MachineId, NodeId, VolumeId};
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Plan {
     /// New cluster state, if it changes. The reconciler adds epoch, holder and lease.
-    pub head: Option<Box<ClusterState>>,
+    pub cluster_state: Option<Box<ClusterState>>,
     /// Requests to send under the lease, in order.
     pub steps: Vec<Step>,
     /// Conditions in order of address.

@@ -60,13 +60,13 @@ pub const VOLUME: &str = "Volume";
 #[async_trait]
 pub trait Provider: Send + Sync {
     /// Returns the claim of a cluster name, if there is one.
-    async fn anchor(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError>;
+    async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError>;
 
     /// Claims a cluster name. The loser of a race gets the claim of the winner.
-    async fn claim_anchor(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError>;
+    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError>;
 
     /// Releases a cluster name, at the end of a destruction.
-    async fn release_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError>;
+    async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError>;
 
     /// Returns true if a declared resource can change from one configuration to another while the cluster uses it. The kind of a member's volume is
     /// [`crate::VOLUME`].
@@ -133,7 +133,7 @@ pub trait Provider: Send + Sync {
 #[async_trait]
 pub trait LeaderDetector: Send + Sync {
     /// Returns the current leadership. Errors are part of the result.
-    async fn look(&self) -> Leadership;
+    async fn observe(&self) -> Leadership;
 }
 
 /// Controls the Swarm through the local Docker Engine.
@@ -172,13 +172,13 @@ pub trait SwarmControl: Send + Sync {
 #[async_trait]
 pub trait SpecStore: Send + Sync {
     /// Reads the cluster state.
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError>;
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError>;
 
     /// Writes the first cluster state. [`CommitResult::Stale`] if there is one.
-    async fn create_head(&self, head: &ClusterState) -> CommitResult;
+    async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult;
 
     /// Replaces version `base` of the cluster state.
-    async fn update_head(&self, base: StateVersion, head: &ClusterState) -> CommitResult;
+    async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult;
 
     /// Reads a revision.
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError>;

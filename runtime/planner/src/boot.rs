@@ -509,8 +509,8 @@ mod disk_tests {
             (signed("gpt", "", ""), ["has gpt data"; 3]),
         ];
         for (found, expected) in table {
-            let marks = [(true, false), (false, false), (true, true)];
-            for ((is_new, was_mounted), expected) in marks.into_iter().zip(expected) {
+            let ownership = [(true, false), (false, false), (true, true)];
+            for ((is_new, was_mounted), expected) in ownership.into_iter().zip(expected) {
                 let it = BootDisk { serial: "s".into(), device: None, bytes: None, is_new };
                 let step = describe(disk(&it, &name, &found, BYTES, was_mounted));
                 assert!(step.contains(expected), "{found:?}, new: {is_new}: {step}");

@@ -364,8 +364,9 @@ pub fn destroy(state: &ClusterState, managers: &BTreeSet<MachineId>) -> ClusterS
 /// Returns the cluster state without the destruction, if an operator restarted the cluster on its volumes: neither the destruction nor a
 /// leader created `machine`, the leader's own one.
 pub(crate) fn restarted(state: &ClusterState, machine: &Machine) -> Option<ClusterState> {
-    let marks = &machine.marks;
-    let is_by_leader = marks.token == Token::of_generation(&marks.uid, &marks.address, marks.generation);
+    let ownership = &machine.ownership;
+    let is_by_leader =
+        ownership.token == Token::of_generation(&ownership.uid, &ownership.address, ownership.generation);
     (!is_by_leader && !state.ended.contains(&machine.id)).then(|| ClusterState { destroying: false, ..state.clone() })
 }
 

@@ -41,7 +41,9 @@ impl<'a> LiveMachines<'a> {
         let live = || inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
         Self {
             by_ip: live().filter_map(|machine| Some((machine.ip?, machine))).collect(),
-            by_identity: live().map(|machine| ((&machine.marks.address, machine.marks.generation), machine)).collect(),
+            by_identity: live()
+                .map(|machine| ((&machine.ownership.address, machine.ownership.generation), machine))
+                .collect(),
         }
     }
 
@@ -56,8 +58,8 @@ impl<'a> LiveMachines<'a> {
             (Some(claim), None) => Some(claim.clone()),
             // A false claim, or none.
             _ => match self.by_ip.get(&ip) {
-                Some(Machine { marks, .. }) => {
-                    Some(Claim { address: marks.address.clone(), generation: marks.generation })
+                Some(Machine { ownership, .. }) => {
+                    Some(Claim { address: ownership.address.clone(), generation: ownership.generation })
                 }
                 // No machine can return as this node. It is removed with the nodes of the claimed member.
                 None => claim.filter(|_| node.state != NodeState::Ready).cloned(),
@@ -78,8 +80,8 @@ mod tests {
     fn machine(address: &str, generation: u64, ip: [u8; 4], state: MachineState) -> Machine {
         let (uid, address, generation) = ("u".into(), Address::from(address), Generation(generation));
         let token = Token::of_generation(&uid, &address, generation);
-        let marks = OwnershipTags { uid, address, generation, content: "c".into(), token };
-        Machine { id: format!("i-{}", marks.generation).as_str().into(), marks, state, ip: Some(ip.into()) }
+        let ownership = OwnershipTags { uid, address, generation, content: "c".into(), token };
+        Machine { id: format!("i-{}", ownership.generation).as_str().into(), ownership, state, ip: Some(ip.into()) }
     }
 
     /// A cluster with the manager `managers.m2` (generation 2) and the worker `workers.1` (generation 5).

@@ -182,12 +182,12 @@ fn may_join(
     policy: &Policy,
     now: Now,
 ) -> Result<(), JoinDenied> {
-    let (address, generation) = (&machine.marks.address, machine.marks.generation);
+    let (address, generation) = (&machine.ownership.address, machine.ownership.generation);
     if machine.state != MachineState::Running {
         return Err(JoinDenied::NotRunning);
     }
     check_creation(state, address, generation, policy, now)?;
-    if machine.marks.uid != state.uid {
+    if machine.ownership.uid != state.uid {
         return Err(JoinDenied::NotIntended);
     }
     // A second voter at one address would be a stale voter.
@@ -240,7 +240,8 @@ pub fn redeem(
         return Err(TicketRejected::PartialListing);
     }
     let address = &request.address;
-    let is_own = |machine: &&Machine| machine.marks.generation == request.generation && !machine.state.is_terminal();
+    let is_own =
+        |machine: &&Machine| machine.ownership.generation == request.generation && !machine.state.is_terminal();
     let machine = inventory.machines_of(address).find(is_own).ok_or(TicketRejected::NoMachine)?;
     let known = [spec.members.get(address).and_then(|member| member.ip), machine.ip];
     if !known.iter().flatten().all(|ip| *ip == request.from) || known == [None, None] {
@@ -337,7 +338,7 @@ mod tests {
         now: Now,
     }
 
-    fn marks() -> OwnershipTags {
+    fn ownership() -> OwnershipTags {
         OwnershipTags {
             uid: "u".into(),
             address: "managers.m2".into(),
@@ -353,9 +354,9 @@ mod tests {
             "kind": "create", "generation": 4, "revision": "sha256:1", "begun_wall_ms": 1000,
         });
         state.operations.insert("managers.m2".into(), operation_of(operation));
-        let machine = Machine { id: "i-1".into(), marks: marks(), state: MachineState::Running, ip: None };
+        let machine = Machine { id: "i-1".into(), ownership: ownership(), state: MachineState::Running, ip: None };
         let held = VolumeState::Held(Attachment { machine: "i-1".into(), attached: true });
-        let volume = Volume { id: "v".into(), marks: marks(), state: held, formed: false };
+        let volume = Volume { id: "v".into(), ownership: ownership(), state: held, formed: false };
         let inventory = Inventory { machines: vec![machine], volumes: vec![volume], ..Inventory::default() };
         World { state, inventory, nodes: SwarmView::default(), now: Now { wall_ms: 2000, ..Now::default() } }
     }
@@ -393,8 +394,8 @@ mod tests {
             (|it| it.inventory.volumes[0].formed = true, Err(JoinDenied::Formed)),
             (|it| it.inventory.volumes[0].state = VolumeState::Available, Err(JoinDenied::NoVolume)),
             (|it| it.inventory.machines[0].state = MachineState::Stopped, Err(JoinDenied::NotRunning)),
-            (|it| it.inventory.machines[0].marks.generation = Generation(3), Err(JoinDenied::NotIntended)),
-            (|it| it.inventory.machines[0].marks.uid = "v".into(), Err(JoinDenied::NotIntended)),
+            (|it| it.inventory.machines[0].ownership.generation = Generation(3), Err(JoinDenied::NotIntended)),
+            (|it| it.inventory.machines[0].ownership.uid = "v".into(), Err(JoinDenied::NotIntended)),
             (|it| it.state.operations.clear(), Err(JoinDenied::NotIntended)),
             (|it| it.now.wall_ms = 1001 + Policy::default().ticket_ms, Err(JoinDenied::TooLate)),
             (|it| it.state.destroying = true, Err(JoinDenied::Stopped)),

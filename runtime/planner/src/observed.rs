@@ -30,12 +30,12 @@ impl<'a> ObservedState<'a> {
         let mut members: BTreeMap<&Address, ObservedMember<'_>> = BTreeMap::new();
         // Kit cannot terminate a host that does not answer. Once an operator removes it from the file, it counts as gone.
         let is_given_up =
-            |it: &Machine| inventory.is_unreachable(&it.id) && spec.content_of(&it.marks.address).is_none();
+            |it: &Machine| inventory.is_unreachable(&it.id) && spec.content_of(&it.ownership.address).is_none();
         for machine in inventory.machines.iter().filter(|machine| !is_given_up(machine)) {
-            members.entry(&machine.marks.address).or_default().machines.push(machine);
+            members.entry(&machine.ownership.address).or_default().machines.push(machine);
         }
         for volume in &inventory.volumes {
-            members.entry(&volume.marks.address).or_default().volumes.push(volume);
+            members.entry(&volume.ownership.address).or_default().volumes.push(volume);
         }
         for node in &swarm.nodes {
             let Some(address) = &node.address else { continue };
@@ -59,7 +59,7 @@ impl<'a> ObservedState<'a> {
 
     /// Returns the machine of `address` that was created with `token`.
     pub(crate) fn created_with(&self, address: &Address, token: &str) -> Option<&'a Machine> {
-        self.member(address).machines.iter().copied().find(|machine| machine.marks.token.as_str() == token)
+        self.member(address).machines.iter().copied().find(|machine| machine.ownership.token.as_str() == token)
     }
 
     /// Returns the health of `address`, or `None` if the revision has no such group.
@@ -119,13 +119,14 @@ impl<'a> ObservedMember<'a> {
     /// The newest terminated machine. A recovery does not change the generation; there, the token names the replaced machine.
     pub(crate) fn dead(&self) -> Option<&'a Machine> {
         let is_replaced = |machine: &Machine| {
-            let marks = &machine.marks;
-            let next =
-                |other: &Machine| Token::of_recovery(&marks.uid, &marks.address, &machine.id, &other.marks.content);
-            self.machines.len() > 1 && self.machines.iter().any(|other| other.marks.token == next(other))
+            let ownership = &machine.ownership;
+            let next = |other: &Machine| {
+                Token::of_recovery(&ownership.uid, &ownership.address, &machine.id, &other.ownership.content)
+            };
+            self.machines.len() > 1 && self.machines.iter().any(|other| other.ownership.token == next(other))
         };
         let dead = self.machines.iter().copied().filter(|machine| machine.state.is_terminal() && !is_replaced(machine));
-        dead.max_by_key(|machine| (machine.marks.generation, &machine.id))
+        dead.max_by_key(|machine| (machine.ownership.generation, &machine.id))
     }
 
     pub(crate) fn machine(&self, id: &MachineId) -> Option<&'a Machine> {
@@ -134,7 +135,7 @@ impl<'a> ObservedMember<'a> {
 
     /// The newest volume.
     pub(crate) fn volume(&self) -> Option<&'a Volume> {
-        self.volumes.iter().copied().max_by_key(|volume| volume.marks.generation)
+        self.volumes.iter().copied().max_by_key(|volume| volume.ownership.generation)
     }
 
     /// True if the Swarm lists a manager that answers.
@@ -152,7 +153,7 @@ impl<'a> ObservedMember<'a> {
 
     /// The node of `machine`. Of several, one that is ready, then one that votes.
     pub(crate) fn node_of(&self, machine: &Machine) -> Option<&'a Node> {
-        let own = || self.nodes.iter().copied().filter(|node| node.generation == Some(machine.marks.generation));
+        let own = || self.nodes.iter().copied().filter(|node| node.generation == Some(machine.ownership.generation));
         own()
             .find(|node| node.state == NodeState::Ready)
             .or_else(|| own().find(|node| node.manager.is_some()))
@@ -161,7 +162,7 @@ impl<'a> ObservedMember<'a> {
 
     /// The report of `machine` about its stateful service.
     pub(crate) fn service_on(&self, machine: &Machine) -> Option<&'a ServiceReport> {
-        self.service.filter(|report| report.generation == machine.marks.generation)
+        self.service.filter(|report| report.generation == machine.ownership.generation)
     }
 
     /// True if no machine can return as this node, which is required to remove it: each machine of the member is

@@ -105,7 +105,7 @@ pub fn update_resources(committed: &Spec, spec: &Spec, uid: &ClusterUid, invento
     }
     let mut retagged: BTreeMap<_, Vec<MachineId>> = BTreeMap::new();
     for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
-        let address = &machine.marks.address;
+        let address = &machine.ownership.address;
         let tags = changed_tags(committed, spec, address);
         if !tags.is_empty() {
             retagged.entry((address.group(), tags)).or_default().push(machine.id.clone());
@@ -413,7 +413,7 @@ pub fn plan_teardown(spec: &Spec, inventory: &Inventory) -> TeardownPlan {
                 Ok(Some((action, "the cluster is being destroyed".to_owned())))
             }
         };
-        add(&mut plan, &machine.marks.address, next);
+        add(&mut plan, &machine.ownership.address, next);
     }
     let mut resources = Vec::new();
     if plan.steps.is_empty() && plan.blocked.is_empty() {

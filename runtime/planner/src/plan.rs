@@ -110,7 +110,7 @@ pub fn plan(
     if state.destroying {
         let machine = inventory.machines_of(&me.member).find(|machine| machine.state == MachineState::Running);
         return match machine.and_then(|machine| restarted(state, machine)) {
-            Some(next) => Plan { head: Some(Box::new(next)), ..Plan::default() },
+            Some(next) => Plan { cluster_state: Some(Box::new(next)), ..Plan::default() },
             None => waits(Condition::Destroying),
         };
     }
@@ -176,7 +176,7 @@ impl PlanInput<'_> {
     /// True if the Swarm was initialized. Several voters prove it even if the first volume is lost.
     fn is_formed(&self) -> bool {
         let leader = self.spec.leader.as_deref();
-        let is_formed = |volume: &kit_model::Volume| volume.formed && leader == Some(volume.marks.address.group());
+        let is_formed = |volume: &kit_model::Volume| volume.formed && leader == Some(volume.ownership.address.group());
         self.inventory.volumes.iter().any(is_formed) || self.voters.entries() > 1
     }
 
@@ -191,7 +191,7 @@ impl PlanInput<'_> {
 
     /// True if a machine uses the IP address of another member.
     fn uses_ip_of_another(&self, machine: &Machine) -> bool {
-        let own = self.spec.members.get(&machine.marks.address).and_then(|member| member.ip);
+        let own = self.spec.members.get(&machine.ownership.address).and_then(|member| member.ip);
         machine.ip.is_some_and(|ip| own != Some(ip) && self.pinned_ips.contains(&ip))
     }
 
@@ -305,7 +305,8 @@ impl<'s> Planner<'s> {
                 },
                 Approval::Replace { address, after } => {
                     let mut live = input.observed.member(address).live();
-                    input.spec.content_of(address).is_none() || live.any(|machine| machine.marks.generation >= *after)
+                    input.spec.content_of(address).is_none()
+                        || live.any(|machine| machine.ownership.generation >= *after)
                 }
                 Approval::Restore { address, .. } => input.spec.volume(address).is_none(),
                 Approval::Outage(_) => false,
@@ -332,7 +333,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let is_running = |address: &Address| {
             let machine = input.observed.member(address).live().next();
-            let content = machine.map(|machine| &machine.marks.content);
+            let content = machine.map(|machine| &machine.ownership.content);
             content == input.spec.content_of(address) && input.observed.is_healthy(address)
         };
         // A removed manager that still votes is needed if the quorum is lost, and only the former revision has it.
@@ -367,7 +368,7 @@ impl<'s> Planner<'s> {
         let voters = &self.input.voters;
         let stopped = u32::try_from(self.stopped_managers.len()).unwrap_or(u32::MAX);
         Plan {
-            head: self.update.finish(self.input.state),
+            cluster_state: self.update.finish(self.input.state),
             steps: self.steps,
             blocked: self.blocked,
             transfer_leadership: self.transfer_leadership,
@@ -465,7 +466,7 @@ impl<'s> Planner<'s> {
             operation.kind == OperationKind::Update && address.group() == group.name
         };
         let was_former = dead.is_none_or(|dead| {
-            former.groups.get(&group.name).is_some_and(|former| former.content == dead.marks.content)
+            former.groups.get(&group.name).is_some_and(|former| former.content == dead.ownership.content)
         });
         let is_updating = input.state.operations.iter().any(is_update);
         if self.stopped_update(group).is_some() || (is_updating && was_former) { last_good } else { current }

@@ -133,8 +133,8 @@ impl LostMachine {
     /// Returns the newest terminated machine, or one that no listing shows any more. Its volume and the revision identify the latter.
     pub(crate) fn of(dead: Option<&Machine>, volume: &Volume, spec: &Spec) -> Self {
         match dead {
-            Some(dead) => Self { id: dead.id.clone(), generation: dead.marks.generation },
-            None => Self { id: unlisted_machine(volume, spec), generation: volume.marks.generation },
+            Some(dead) => Self { id: dead.id.clone(), generation: dead.ownership.generation },
+            None => Self { id: unlisted_machine(volume, spec), generation: volume.ownership.generation },
         }
     }
 }

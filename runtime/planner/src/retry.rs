@@ -253,12 +253,12 @@ mod tests {
     fn machine(generation: u64) -> Machine {
         let (uid, generation) = (ClusterUid::from("u"), Generation(generation));
         let token = Token::of_generation(&uid, &address(), generation);
-        let marks = OwnershipTags { uid, address: address(), generation, content: "c".into(), token };
-        Machine { id: format!("i-{}", generation.0).as_str().into(), marks, state: MachineState::Running, ip: None }
+        let ownership = OwnershipTags { uid, address: address(), generation, content: "c".into(), token };
+        Machine { id: format!("i-{}", generation.0).as_str().into(), ownership, state: MachineState::Running, ip: None }
     }
 
     fn creation_of(machine: &Machine) -> Action {
-        let OwnershipTags { uid, address, generation, content, token } = &machine.marks;
+        let OwnershipTags { uid, address, generation, content, token } = &machine.ownership;
         let request = serde_json::json!({
             "address": address, "generation": generation, "token": token, "content": content, "request": content,
             "machine": { "type": "sim.Machine", "properties": {} },
@@ -322,9 +322,9 @@ mod tests {
             let creation = call(creation_of(&before));
             retries.sent(&creation, at(sent_ms), &policy);
             retries.answered(&creation, &Outcome::Done, at(sent_ms + 10), &policy);
-            assert_eq!(retries.created_machine(&address(), &before.marks.token), None);
-            retries.note_created(|_, token| Some(&before).filter(|one| one.marks.token.as_str() == token));
-            assert_eq!(retries.created_machine(&address(), &before.marks.token), Some(&before.id));
+            assert_eq!(retries.created_machine(&address(), &before.ownership.token), None);
+            retries.note_created(|_, token| Some(&before).filter(|one| one.ownership.token.as_str() == token));
+            assert_eq!(retries.created_machine(&address(), &before.ownership.token), Some(&before.id));
             let again = creation_of(&next);
             let (why, left_ms) = retries.may_send(&address(), &again, at(sent_ms + 20)).unwrap_err();
             assert!(why.contains("is gone again") && left_ms == pause_ms - 20, "{why}, {left_ms} ms");

@@ -6,7 +6,7 @@ use kit_model::{
 };
 use kit_planner::Reconciler;
 
-fn condition_for(head: StoreError) -> (Level, Condition) {
+fn condition_for(cluster_state: StoreError) -> (Level, Condition) {
     let me = ControllerIdentity { member: Address::from("managers.m1"), boot_id: BootId::from("boot"), uid: None };
     let mut reconciler = Reconciler::new(me, Policy::default());
     let now = Now { boot_ms: 1_000_000, wall_ms: 1_000_000 };
@@ -21,12 +21,12 @@ fn condition_for(head: StoreError) -> (Level, Condition) {
     let observation = Observation {
         begun: now,
         leadership: Leadership::Leader,
-        head: Err(head),
-        head_unreadable: None,
+        cluster_state: Err(cluster_state),
+        state_unreadable: None,
         inventory: None,
         swarm: None,
         boot_findings: Vec::new(),
-        anchor: None,
+        cluster_claim: None,
     };
     let effects = reconciler.handle(Event::Observed(id, Box::new(observation)), now);
     let report = effects.into_iter().find_map(|effect| match effect {

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use cluster::{TestCluster, UID, marks, spec};
+use cluster::{TestCluster, UID, ownership, spec};
 use kit_model::{
     Attachment, Availability, Batch, ClusterState, ControllerIdentity, Effect, Event, Generation, Inventory,
     Leadership, LeaseHolder, LeaseState, MAX_STATE_BYTES, Machine, MachineState, Node, NodeRole, NodeState, Nonce, Now,
@@ -65,10 +65,11 @@ fn cluster() -> Cluster {
     let mut state = ClusterState::first(UID.into(), "sha256:1".into());
     state.operations.insert(address, operation(4));
     let address = "managers.m2".into();
-    let marks = marks(&address, 4, "a");
-    let machine = Machine { id: "i-1".into(), marks: marks.clone(), state: MachineState::Running, ip: Some(ip(2)) };
+    let ownership = ownership(&address, 4, "a");
+    let machine =
+        Machine { id: "i-1".into(), ownership: ownership.clone(), state: MachineState::Running, ip: Some(ip(2)) };
     let held = VolumeState::Held(Attachment { machine: "i-1".into(), attached: true });
-    let volume = Volume { id: "v".into(), marks, state: held, formed: false };
+    let volume = Volume { id: "v".into(), ownership, state: held, formed: false };
     let request = JoinRequest {
         uid: UID.into(),
         address,
@@ -133,7 +134,7 @@ fn only_the_created_machine_can_redeem_its_ticket() {
         ("no machine", |it| it.inventory.machines.clear(), Err(TicketRejected::NoMachine)),
         (
             "machine of another generation",
-            |it| it.inventory.machines[0].marks.generation = Generation(3),
+            |it| it.inventory.machines[0].ownership.generation = Generation(3),
             Err(TicketRejected::NoMachine),
         ),
         ("terminated", |it| it.inventory.machines[0].state = MachineState::Terminated, Err(TicketRejected::NoMachine)),
@@ -182,7 +183,7 @@ fn only_the_first_nonce_can_repeat_a_request() {
     // A new generation has a new ticket.
     other.state.operations.insert("managers.m2".into(), operation(5));
     other.request.generation = Generation(5);
-    other.inventory.machines[0].marks.generation = Generation(5);
+    other.inventory.machines[0].ownership.generation = Generation(5);
     let renewed = other.redeemed();
     assert_eq!(renewed.state.redeemed[&renewed.request.address].nonce, nonce(2));
 }
@@ -225,8 +226,8 @@ fn slot_joins_only_from_its_listed_address() {
         begun_wall_ms: 1000,
     });
     let address = "workers.2".into();
-    let marks = marks(&address, 7, "a");
-    it.inventory.machines.push(Machine { id: "i-2".into(), marks, state: MachineState::Running, ip: Some(ip(77)) });
+    let ownership = ownership(&address, 7, "a");
+    it.inventory.machines.push(Machine { id: "i-2".into(), ownership, state: MachineState::Running, ip: Some(ip(77)) });
     it.request = JoinRequest { address, generation: Generation(7), from: ip(77), ..it.request };
     let redeemed = it.redeem().expect("redeemed");
     assert_eq!(redeemed.role, NodeRole::Worker);
@@ -325,7 +326,7 @@ fn plan_keeps_redemptions_of_open_operations() {
     before.state.redeemed.insert("workers.1".into(), redemption(4));
     before.state.tokens_used.insert(NodeRole::Worker);
     let plan = before.plan();
-    let next = plan.head.expect("a new state");
+    let next = plan.cluster_state.expect("a new state");
     assert_ne!(next.operations.len() + next.batches.len(), before.state.operations.len());
     assert_eq!(next.redeemed, before.state.redeemed);
     assert_eq!(next.tokens_used, before.state.tokens_used);
@@ -344,12 +345,15 @@ fn acts(controller: &mut Reconciler, it: &Cluster, version: u64, from_ms: u64, u
                         let observation = Observation {
                             begun: now,
                             leadership: Leadership::Leader,
-                            head: Ok(Some(Versioned { version: StateVersion(version), value: it.state.clone() })),
-                            head_unreadable: None,
+                            cluster_state: Ok(Some(Versioned {
+                                version: StateVersion(version),
+                                value: it.state.clone(),
+                            })),
+                            state_unreadable: None,
                             inventory: full.then(|| Ok(Arc::new(it.inventory.clone()))),
                             swarm: full.then(|| Ok(Arc::new(it.nodes.clone()))),
                             boot_findings: Vec::new(),
-                            anchor: None,
+                            cluster_claim: None,
                         };
                         events.push(Event::Observed(id, Box::new(observation)));
                     }

@@ -33,7 +33,7 @@ fn any_line() -> impl Strategy<Value = String> {
     let volumes = prop::sample::select(vec!["gone", "free", "unformed", "held i-m3", "held i-x"]);
     let kinds = prop::sample::select(vec!["create", "repair", "update", "remove"]);
     let extras = prop::sample::select(vec!["", " rebooted", " availability active", " request abc"]);
-    let condemned = prop::sample::select(vec![
+    let pending_termination = prop::sample::select(vec![
         "",
         " terminating i-m1",
         " terminating i-m2",
@@ -51,9 +51,9 @@ fn any_line() -> impl Strategy<Value = String> {
         (prop::sample::select(&MEMBERS[..]), 0u64..6, nodes).prop_map(|(who, generation, state)| format!(
             "also node n-x{generation} {who} gen {generation} voter {state}"
         )),
-        (any_address(), kinds, 1u64..5, extras, condemned).prop_map(
-            |(who, kind, generation, extra, condemned)| format!(
-                "operation {who} {kind} gen {generation} revision A{extra}{condemned}"
+        (any_address(), kinds, 1u64..5, extras, pending_termination).prop_map(
+            |(who, kind, generation, extra, pending_termination)| format!(
+                "operation {who} {kind} gen {generation} revision A{extra}{pending_termination}"
             )
         ),
         (any_address(), 1u32..5).prop_map(|(who, count)| format!("failures {who} {count}")),
@@ -91,8 +91,8 @@ fn cluster_with(managers: u32, lines: &[String]) -> TestCluster {
         let words: Vec<&str> = line.split_whitespace().collect();
         // Lines about something that an earlier one removed have no effect.
         let known = match words[0] {
-            "machine" => cluster.inventory.machines.iter().any(|it| it.marks.address.as_str() == words[1]),
-            "volume" => cluster.inventory.volumes.iter().any(|it| it.marks.address.as_str() == words[1]),
+            "machine" => cluster.inventory.machines.iter().any(|it| it.ownership.address.as_str() == words[1]),
+            "volume" => cluster.inventory.volumes.iter().any(|it| it.ownership.address.as_str() == words[1]),
             "node" => {
                 cluster.swarm.nodes.iter().any(|it| it.address.as_ref().is_some_and(|at| at.as_str() == words[1]))
             }
@@ -121,7 +121,7 @@ fn entries(cluster: &TestCluster) -> usize {
 }
 
 fn new_state<'a>(cluster: &'a TestCluster, plan: &'a Plan) -> &'a ClusterState {
-    plan.head.as_deref().unwrap_or(&cluster.state)
+    plan.cluster_state.as_deref().unwrap_or(&cluster.state)
 }
 
 /// Healthy voters that the plan stops, and the number of demotions.
@@ -136,11 +136,11 @@ fn stopped_voters(cluster: &TestCluster, plan: &Plan) -> (BTreeSet<Address>, usi
                 // A second machine has no vote.
                 let carries = cluster.swarm.nodes.iter().any(|node| {
                     node.is_healthy_voter()
-                        && node.address.as_ref() == Some(&found.marks.address)
-                        && node.generation == Some(found.marks.generation)
+                        && node.address.as_ref() == Some(&found.ownership.address)
+                        && node.generation == Some(found.ownership.generation)
                 });
                 if carries && found.state == MachineState::Running {
-                    stopped.insert(found.marks.address.clone());
+                    stopped.insert(found.ownership.address.clone());
                 }
             }
             Action::SetRole { node, role: NodeRole::Worker, .. } => {
@@ -168,7 +168,8 @@ fn stopped_managers(cluster: &TestCluster, plan: &Plan) -> BTreeSet<Address> {
         Action::TerminateMachine { machine } | Action::RebootMachine { machine } => {
             let found = cluster.inventory.machines.iter().find(|it| it.id == *machine).expect("a listed machine");
             voters().any(|node| {
-                node.address.as_ref() == Some(&found.marks.address) && node.generation == Some(found.marks.generation)
+                node.address.as_ref() == Some(&found.ownership.address)
+                    && node.generation == Some(found.ownership.generation)
             })
         }
         Action::SetRole { node, role: NodeRole::Worker, .. } => {
@@ -190,7 +191,7 @@ proptest! {
         prop_assert_eq!(&plan, &cluster.plan(), "the same inputs give the same plan");
         let state = new_state(&cluster, &plan);
         prop_assert!(state.to_bytes().is_ok());
-        prop_assert_ne!(plan.head.as_deref(), Some(&cluster.state), "an unchanged state is not written");
+        prop_assert_ne!(plan.cluster_state.as_deref(), Some(&cluster.state), "an unchanged state is not written");
 
         // I1, I2
         let (stopped, demoted) = stopped_voters(&cluster, &plan);
@@ -213,7 +214,7 @@ proptest! {
                     prop_assert!(cluster.inventory.complete);
                     let alive = |state: MachineState| state != MachineState::Terminated;
                     prop_assert!(
-                        !cluster.inventory.machines.iter().any(|it| it.marks.address == request.address && alive(it.state))
+                        !cluster.inventory.machines.iter().any(|it| it.ownership.address == request.address && alive(it.state))
                     );
                     if let Some(ip) = request.ip {
                         prop_assert!(!cluster.inventory.machines.iter().any(|it| it.ip == Some(ip) && alive(it.state)));
@@ -235,11 +236,11 @@ proptest! {
                     let operation = state.operations.get(&step.address).expect("an operation");
                     prop_assert!(operation.pending_termination.contains(machine));
                     let found = cluster.inventory.machines.iter().find(|it| it.id == *machine).expect("listed");
-                    prop_assert!(found.marks.address != cluster.me.member);
+                    prop_assert!(found.ownership.address != cluster.me.member);
                 }
                 Action::RebootMachine { machine } => {
                     let found = cluster.inventory.machines.iter().find(|it| it.id == *machine).expect("listed");
-                    prop_assert!(found.marks.address != cluster.me.member);
+                    prop_assert!(found.ownership.address != cluster.me.member);
                 }
                 Action::ForceDetach { machine, .. } => {
                     // I3: only from terminated machines.
@@ -250,7 +251,7 @@ proptest! {
                     // I5: only the volume of the same member.
                     let volume = cluster.inventory.volumes.iter().find(|it| it.id == *volume).expect("listed");
                     let machine = cluster.inventory.machines.iter().find(|it| it.id == *machine).expect("listed");
-                    prop_assert_eq!(&volume.marks.address, &machine.marks.address);
+                    prop_assert_eq!(&volume.ownership.address, &machine.ownership.address);
                 }
                 Action::RemoveNode { node } => {
                     // I17: no machine may come back as that node.
@@ -260,10 +261,10 @@ proptest! {
                         let other_serves = cluster.swarm.nodes.iter().any(|other| {
                             other.id != node.id
                                 && other.address == node.address
-                                && other.generation == Some(it.marks.generation)
+                                && other.generation == Some(it.ownership.generation)
                                 && other.state == kit_model::NodeState::Ready
                         });
-                        Some(&it.marks.address) == node.address.as_ref() && !it.state.is_terminal() && !other_serves
+                        Some(&it.ownership.address) == node.address.as_ref() && !it.state.is_terminal() && !other_serves
                     });
                     prop_assert!(!may_return);
                 }

@@ -49,8 +49,8 @@ impl Recovery {
             uid: Some(UID.into()),
         };
         let mut controller = Reconciler::new(identity, cluster.policy.clone());
-        let head = Versioned { version: StateVersion(7), value: cluster.state.clone() };
-        controller.restore(head, Arc::clone(&cluster.specs["A"]), at(0));
+        let cluster_state = Versioned { version: StateVersion(7), value: cluster.state.clone() };
+        controller.restore(cluster_state, Arc::clone(&cluster.specs["A"]), at(0));
         let mut it = Self {
             cluster,
             controller,
@@ -71,7 +71,7 @@ impl Recovery {
     fn lose_two(&mut self) {
         for (member, volume) in [(M2, "free"), (M3, "free")] {
             self.cluster.apply(&format!("volume {member} {volume}"));
-            self.cluster.inventory.machines.retain(|machine| machine.marks.address.as_str() != member);
+            self.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != member);
         }
     }
 
@@ -95,8 +95,8 @@ impl Recovery {
                     Effect::StartLocalEngine { .. } => self.started += 1,
                     Effect::StopLocalEngine { .. } => self.stopped += 1,
                     Effect::Report(report) => self.logged.extend(report.reason),
-                    Effect::CommitHead { id, head, .. } => {
-                        self.cluster.state = *head;
+                    Effect::CommitState { id, cluster_state, .. } => {
+                        self.cluster.state = *cluster_state;
                         self.version += 1;
                         events.push(Event::Committed(id, CommitResult::Committed(StateVersion(self.version))));
                     }
@@ -112,7 +112,7 @@ impl Recovery {
         for second in from..from + seconds {
             let mut inventory = self.cluster.inventory.clone();
             inventory.at = at(second);
-            let head = match leadership {
+            let cluster_state = match leadership {
                 Leadership::Follower(_) | Leadership::Leader => {
                     Ok(Some(Versioned { version: StateVersion(self.version), value: self.cluster.state.clone() }))
                 }
@@ -121,15 +121,15 @@ impl Recovery {
             let seen = Observation {
                 begun: at(second),
                 leadership: leadership.clone(),
-                head,
-                head_unreadable: None,
+                cluster_state,
+                state_unreadable: None,
                 inventory: self.full.then(|| Ok(Arc::new(inventory))),
                 swarm: self.full.then(|| match leadership {
                     Leadership::Leader => Ok(Arc::new(self.cluster.swarm.clone())),
                     _ => Err("no leader".to_owned()),
                 }),
                 boot_findings: Vec::new(),
-                anchor: None,
+                cluster_claim: None,
             };
             self.take(Event::Observed(self.observing, Box::new(seen)), second);
             self.take(Event::Tick, second + 1);
@@ -188,7 +188,7 @@ fn weak_listings_need_a_minute_to_prove_absence() {
     it.observe(1, 90, &no_leader());
     assert_eq!(it.created(), [M3]);
     // The first listing without m2.
-    it.cluster.inventory.machines.retain(|machine| machine.marks.address.as_str() != M2);
+    it.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != M2);
     it.observe(91, 58, &no_leader());
     assert_eq!(it.created(), [M3]);
     let waits = |blocked: &BlockedCondition| {
@@ -206,8 +206,8 @@ fn managers_without_formed_volume_are_not_created() {
         let mut it = Recovery::begin();
         it.lose_two();
         it.cluster.inventory.volumes.retain_mut(|volume| {
-            volume.formed &= volume.marks.address.as_str() != M2;
-            !formed || volume.marks.address.as_str() != M2
+            volume.formed &= volume.ownership.address.as_str() != M2;
+            !formed || volume.ownership.address.as_str() != M2
         });
         assert!(it.cluster.inventory.volumes.iter().any(|volume| volume.state == VolumeState::Available));
         it.observe(1, 200, &no_leader());
@@ -299,9 +299,9 @@ fn failing_managers_are_created_three_times() {
             let Action::CreateMachine(request) = &call.action else { continue };
             let mut machine = it.cluster.inventory.machines[0].clone();
             machine.id = format!("i-{}", request.token).as_str().into();
-            machine.marks.address.clone_from(&call.address);
-            machine.marks.token.clone_from(&request.token);
-            machine.marks.generation = request.generation;
+            machine.ownership.address.clone_from(&call.address);
+            machine.ownership.token.clone_from(&request.token);
+            machine.ownership.generation = request.generation;
             (machine.state, machine.ip) = (MachineState::Terminated, None);
             it.cluster.inventory.machines.push(machine);
         }
@@ -317,7 +317,7 @@ fn outdated_controller_recovers_last() {
     let mut it = Recovery::begin();
     it.lose_two();
     // It was created after the cached cluster state.
-    it.cluster.inventory.machines[0].marks.generation = Generation(it.cluster.state.epoch.0 + 1);
+    it.cluster.inventory.machines[0].ownership.generation = Generation(it.cluster.state.epoch.0 + 1);
     it.observe(1, 235, &no_leader());
     assert_eq!(it.created(), Vec::<&str>::new(), "others go first");
     it.observe(236, 20, &no_leader());
@@ -332,7 +332,7 @@ fn engine_stop_is_repeated_without_answer() {
     it.version += 1;
     // Only the machine of this controller is outdated.
     for machine in &mut it.cluster.inventory.machines[1..] {
-        machine.marks.content = "manager-new".into();
+        machine.ownership.content = "manager-new".into();
     }
     it.observe(1, 80, &Leadership::Leader);
     assert_eq!(it.stopped, 1, "{:?}", it.controller.blocked());
@@ -357,10 +357,10 @@ fn wait_for_a_recovery_is_logged_once() {
 fn loss_of_a_new_manager_restarts_the_minute() {
     let mut it = Recovery::begin();
     it.cluster.apply(&format!("volume {M2} free"));
-    it.cluster.inventory.machines.retain(|machine| machine.marks.address.as_str() != M2);
-    it.cluster.inventory.volumes.iter_mut().for_each(|volume| volume.formed = volume.marks.address.as_str() != M3);
+    it.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != M2);
+    it.cluster.inventory.volumes.iter_mut().for_each(|volume| volume.formed = volume.ownership.address.as_str() != M3);
     it.observe(1, 100, &no_leader());
-    it.cluster.inventory.machines.retain(|machine| machine.marks.address.as_str() != M3);
+    it.cluster.inventory.machines.retain(|machine| machine.ownership.address.as_str() != M3);
     it.observe(101, 58, &no_leader());
     assert_eq!(it.created(), Vec::<&str>::new());
     it.observe(159, 15, &no_leader());

@@ -37,12 +37,12 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
         let observation = Observation {
             begun: at(begun_ms),
             leadership: leadership.clone(),
-            head: Ok(Some(state.clone())),
-            head_unreadable: None,
+            cluster_state: Ok(Some(state.clone())),
+            state_unreadable: None,
             inventory: Some(Ok(Arc::new(Inventory { complete: true, strong: true, ..Inventory::default() }))),
             swarm: Some(Ok(Arc::new(SwarmView::default()))),
             boot_findings: Vec::new(),
-            anchor: None,
+            cluster_claim: None,
         };
         let event = Event::Observed(id.expect("an observation"), Box::new(observation));
         let _effects = controller.handle(event, at(answered_ms));
@@ -102,7 +102,7 @@ fn first_manager_that_ends_at_once_is_created_again_after_pauses() {
         let Action::CreateMachine(request) = &step.action else { panic!("{step:?}") };
         created_s.push(second);
         machine.id = MachineId::new(format!("i-{second}"));
-        machine.marks.token = request.token.clone();
+        machine.ownership.token = request.token.clone();
         cluster.inventory.machines = vec![machine.clone()];
         let call = Call {
             id: CallId(second),

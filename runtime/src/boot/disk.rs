@@ -30,7 +30,7 @@ pub(super) use tools::none_is_made;
 use watch::{SEARCH_INTERVAL, Watch};
 
 /// Timeout for the disk to appear. A cloud attaches it once the machine runs, which may take minutes.
-const PATIENCE: Duration = Duration::from_secs(300);
+const TIME_LIMIT: Duration = Duration::from_secs(300);
 
 /// File that records which disk was mounted, in the directory of the boot document, on the root disk.
 const MOUNTED: &str = "disk.json";
@@ -48,7 +48,7 @@ pub(super) struct Disk<'a> {
     place: &'a Path,
     memory: PathBuf,
     shown: DevicePaths,
-    patience: Duration,
+    time_limit: Duration,
     search_interval: Duration,
 }
 
@@ -106,8 +106,8 @@ impl<'a> Disk<'a> {
     pub(super) fn of(document: &BootDocument, path: &Path, disk: &'a BootDisk, place: &'a Path) -> Self {
         let name = DiskName::of(&document.uid, &document.address);
         let memory = path.with_file_name(MOUNTED);
-        let (shown, patience, search_interval) = (DevicePaths::of_linux(), PATIENCE, SEARCH_INTERVAL);
-        Self { disk, name, place, memory, shown, patience, search_interval }
+        let (shown, time_limit, search_interval) = (DevicePaths::of_linux(), TIME_LIMIT, SEARCH_INTERVAL);
+        Self { disk, name, place, memory, shown, time_limit, search_interval }
     }
 
     /// Returns the disk of the member's data volume.
@@ -130,7 +130,7 @@ impl<'a> Disk<'a> {
             format!("{} also has the label {}: it is a copy, and is ignored", copy.shown(), self.name.label)
         });
         let silent = asked.silent().filter(|disk| disk.number != at.number).map(|disk| {
-            let seconds = superblock::READ_PATIENCE.as_secs();
+            let seconds = superblock::READ_TIMEOUT.as_secs();
             format!("{} did not answer within {seconds} s, and is ignored; it may be defective", disk.shown())
         });
         let mut warnings: Vec<String> = copies.chain(silent).collect();
@@ -144,7 +144,7 @@ impl<'a> Disk<'a> {
             let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
             return Err(failed(why.to_owned()));
         }
-        let content = content::look(&at.device).await.map_err(failed)?;
+        let content = content::observe(&at.device).await.map_err(failed)?;
         let was_mounted = self.was_mounted()?;
         let how = match decide(self.disk, &self.name, &content.found, content.bytes, was_mounted) {
             DiskStep::Format => Outcome::Formatted,
@@ -193,8 +193,8 @@ impl<'a> Disk<'a> {
                 }
                 SearchResult::None(others) => others,
             };
-            let Some(left) = self.patience.checked_sub(begun.elapsed()).filter(|left| !left.is_zero()) else {
-                let (serial, seconds) = (&self.disk.serial, self.patience.as_secs());
+            let Some(left) = self.time_limit.checked_sub(begun.elapsed()).filter(|left| !left.is_zero()) else {
+                let (serial, seconds) = (&self.disk.serial, self.time_limit.as_secs());
                 let shown = if others.is_empty() { "none".to_owned() } else { list(&others) };
                 let why = format!("disk {serial} is not attached after {seconds} s; Docker is not started");
                 return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(

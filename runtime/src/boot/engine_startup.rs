@@ -8,19 +8,19 @@ use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
-use super::{ENGINE_PATIENCE, LOOK_EVERY, Machine};
+use super::{ENGINE_TIMEOUT, Machine, POLL_INTERVAL};
 use crate::error::OperatorError;
 use crate::{atomic_file, codes};
 
 /// Timeout for a running Docker to return its labels. A busy one answers later, and must not be stopped with its containers.
-const BUSY_PATIENCE: Duration = Duration::from_secs(30);
+const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Timeout of one request for the labels. Docker waits up to 20 s for a Swarm leader before it answers (`swarmRequestTimeout` in moby); after a shorter
 /// timeout, the boot would stop a working manager.
 const INFO_TIMEOUT: Duration = Duration::from_secs(25);
 
 /// Timeout for connecting to Docker's socket. The kernel accepts the connection.
-const CONNECT_PATIENCE: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Machine<'_> {
     /// Returns true if Docker runs with the labels of this member and with its data on the volume. Stops it otherwise, also if it does not answer:
@@ -35,7 +35,7 @@ impl Machine<'_> {
             }
             return Ok(false);
         };
-        let ours = self.is_ours(&identity) && (!self.document.has_volume || self.ground.look()?.mounted);
+        let ours = self.is_ours(&identity) && (!self.document.has_volume || self.state_volume.observe()?.mounted);
         if !ours {
             self.stop_engine().await?;
             self.steps.did(
@@ -53,16 +53,16 @@ impl Machine<'_> {
             if let Ok(identity) = self.engine.identity(INFO_TIMEOUT).await {
                 return Some(identity);
             }
-            if begun.elapsed() > BUSY_PATIENCE || !self.engine_listens().await {
+            if begun.elapsed() > BUSY_TIMEOUT || !self.engine_listens().await {
                 return None;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// True if Docker listens at its socket, or that is unknown.
     pub(super) async fn engine_listens(&self) -> bool {
-        let heard = timeout(CONNECT_PATIENCE, UnixStream::connect(&self.places.socket)).await;
+        let heard = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.places.socket)).await;
         let nobody =
             |error: &io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused);
         !matches!(heard, Ok(Err(error)) if nobody(&error))
@@ -113,10 +113,10 @@ impl Machine<'_> {
         let identity = loop {
             match self.engine.identity(INFO_TIMEOUT).await {
                 Ok(identity) => break identity,
-                Err(error) if begun.elapsed() > ENGINE_PATIENCE => {
-                    return Err(failed(format!("no answer within {} s: {error}", ENGINE_PATIENCE.as_secs())));
+                Err(error) if begun.elapsed() > ENGINE_TIMEOUT => {
+                    return Err(failed(format!("no answer within {} s: {error}", ENGINE_TIMEOUT.as_secs())));
                 }
-                Err(_) => sleep(LOOK_EVERY).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
             if let Some(why) = self.services.failure().await {
                 return Err(failed(format!("it fails at every start: {why}")));
@@ -182,7 +182,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
 
-    use super::super::{BootPlaces, Ground, Steps};
+    use super::super::{BootPlaces, StateVolume, Steps};
     use super::*;
     use crate::event_log::{EventRecord, EventSink};
     use crate::services::{Service, Services};
@@ -270,7 +270,7 @@ mod tests {
     fn machine<'a>(places: &'a BootPlaces, services: &WrittenDown) -> Machine<'a> {
         Machine {
             engine: Engine::at(&places.socket),
-            ground: Ground::at(&places.state),
+            state_volume: StateVolume::at(&places.state),
             services: Box::new(services.clone()),
             steps: Steps::new(&"managers.m1".into(), &NoEvents),
             document: document(),

@@ -11,8 +11,8 @@ use kit_swarm::{Engine, node_on_disk, run_command};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
-use super::state_volume::{Ground, RECORD};
-use super::{BOOT, BootPlaces, LOOK_EVERY, REPLICA, boot_service, secrets, setup};
+use super::state_volume::{RECORD, StateVolume};
+use super::{BOOT, BootPlaces, POLL_INTERVAL, REPLICA, boot_service, secrets, setup};
 use crate::event_log::{EVENTS, EventRecord};
 use crate::machine::REVISION;
 use crate::{atomic_file, services};
@@ -44,7 +44,7 @@ impl Installation<'_> {
 
     /// Records the member that owns Docker's data directory.
     pub(crate) fn claim_data(&self, record: &VolumeRecord) -> Result<(), String> {
-        Ground::at(&self.places.state).write(record).map(drop).map_err(|error| error.message)
+        StateVolume::at(&self.places.state).write(record).map(drop).map_err(|error| error.message)
     }
 
     /// Moves the Swarm state aside, so that the host can join as a new node. Images, containers and volumes stay. So does the state of a
@@ -60,7 +60,7 @@ impl Installation<'_> {
 
     /// Returns the record for the node on the disk, if that is not the recorded one.
     fn record_of_other_node(&self) -> Result<Option<VolumeRecord>, String> {
-        let found = Ground::at(&self.places.state).look().map_err(|error| error.message)?;
+        let found = StateVolume::at(&self.places.state).observe().map_err(|error| error.message)?;
         Ok(match (found.record, found.swarm) {
             (FoundRecord::Valid(record), FoundSwarm::Node { node, .. })
                 if record.node.as_ref().is_some_and(|known| *known != node) =>
@@ -120,7 +120,7 @@ impl Installation<'_> {
             if labels == Some((Some(document.uid.clone()), Some(document.address.clone()), Some(document.generation))) {
                 return Ok(());
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         config.remove_labels().map_err(|error| error.message)?;
         let path = self.places.engine_config.display();

@@ -284,8 +284,8 @@ pub(super) mod tests {
             for (number, answer) in answers.into_iter().enumerate() {
                 let Some(answer) = answer else { continue };
                 let listener = listen(ips[number]).await;
-                let desk = Arc::new(Says { answer, number: number + 1, asked: Arc::clone(&asked) });
-                serving.push(tokio::spawn(join_protocol::serve(listener, directory.path().to_owned(), desk)));
+                let join_service = Arc::new(Says { answer, number: number + 1, asked: Arc::clone(&asked) });
+                serving.push(tokio::spawn(join_protocol::serve(listener, directory.path().to_owned(), join_service)));
             }
             let (uid, address, generation) = ("u".into(), "workers.1".into(), Generation(4));
             let ticket = Ticket::of(&TicketKey::new([1; 32]), &uid, &address, generation);

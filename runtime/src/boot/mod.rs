@@ -40,32 +40,32 @@ use join::{Asked, Entering};
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
 pub use service::run_service;
-use state_volume::Ground;
+use state_volume::StateVolume;
 use steps::Steps;
 
 /// Interval for polling.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Timeout for Docker to answer after its start. With thousands of containers, it reads them all first.
-const ENGINE_PATIENCE: Duration = Duration::from_secs(180);
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// First timeout for Docker to report its role in the Swarm. Without a leader, an answer takes 20 s.
-const PART_PATIENCE: Duration = Duration::from_secs(3);
+const PART_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeout for a known node to rejoin the Swarm. Without a leader it may take hours, and Docker continues to try after the boot has ended.
-const RETURN_PATIENCE: Duration = Duration::from_secs(120);
+const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for a new machine to join. Its join ticket expires then.
-const ENTRY_PATIENCE: Duration = Duration::from_secs(900);
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Interval for reporting to the managers that Docker fails to join the Swarm.
 const REPORT_EVERY: Duration = Duration::from_secs(30);
 
 /// Timeout for reporting to the managers that Docker is not started. The boot then fails, and is repeated.
-const TELL_PATIENCE: Duration = Duration::from_secs(20);
+const TELL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time for which an interrupted boot continues to create a file system. It takes seconds, and systemd kills the process after 90 s.
-const WHOLE_PATIENCE: Duration = Duration::from_secs(60);
+const WHOLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Name of the controller's service.
 const REPLICA: &str = "kit";
@@ -83,7 +83,7 @@ const HOST_KEYS: &str = "boot-host-keys";
 const LOCK: &str = "boot.lock";
 
 /// Timeout for another boot, which may check a large disk and join late.
-const OTHER_BOOT_PATIENCE: Duration = Duration::from_secs(3600);
+const OTHER_BOOT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Address at which a manager's controller serves HTTP. Only its own machine can reach it, so it needs no password.
 pub const REPLICA_LISTENS: &str = "127.0.0.1:24864";
@@ -137,7 +137,7 @@ pub async fn boot_machine(
     let places = &BootPlaces { state, ..places.clone() };
     let mut machine = Machine {
         engine: Engine::at(&places.socket),
-        ground: Ground::at(&places.state),
+        state_volume: StateVolume::at(&places.state),
         services: services::of_this_machine(&places.units),
         steps: Steps::new(&document.address, events),
         document,
@@ -154,7 +154,7 @@ pub async fn boot_machine(
     booted.map(Some)
 }
 
-/// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most [`WHOLE_PATIENCE`].
+/// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most [`WHOLE_TIMEOUT`].
 async fn until_whole<T>(
     work: impl Future<Output = T>,
     interrupted: impl Future<Output = ()>,
@@ -173,7 +173,7 @@ async fn until_whole<T>(
             done = &mut work => Some(done),
         }
     };
-    timeout(WHOLE_PATIENCE, last).await.unwrap_or_default()
+    timeout(WHOLE_TIMEOUT, last).await.unwrap_or_default()
 }
 
 fn document_of(places: &BootPlaces) -> Result<BootDocument, OperatorError> {
@@ -187,7 +187,7 @@ struct Machine<'a> {
     document: BootDocument,
     places: &'a BootPlaces,
     engine: Engine,
-    ground: Ground,
+    state_volume: StateVolume,
     services: Box<dyn Services>,
     steps: Steps<'a>,
     force_new_cluster: bool,
@@ -203,7 +203,7 @@ impl Machine<'_> {
             Some(lock) => lock,
             None => {
                 self.steps.is("boot-waits", "waiting for another `kitc boot` on this machine".to_owned());
-                FileLock::take(&path, OTHER_BOOT_PATIENCE).await.map_err(failed)?
+                FileLock::take(&path, OTHER_BOOT_TIMEOUT).await.map_err(failed)?
             }
         };
         self.boot().await
@@ -257,7 +257,7 @@ impl Machine<'_> {
         }
         self.share_secrets().await?;
         if self.document.manager {
-            self.start_replica().await?;
+            self.start_controller().await?;
         }
         let node = self.come_in(entry).await?;
         self.watch_rebalance().await;
@@ -291,7 +291,7 @@ impl Machine<'_> {
     /// Records the member on its volume, and restores the SSH host keys from there.
     async fn claim_volume(&mut self, finding: &BootFinding, record: Option<VolumeRecord>) -> Result<(), OperatorError> {
         if let Some(record) = record {
-            self.ground.write(&record)?;
+            self.state_volume.write(&record)?;
             self.steps.did("boot-identity", format!("the empty volume now belongs to {}", record.address));
         } else {
             let what = match finding {
@@ -325,7 +325,7 @@ impl Machine<'_> {
 
     /// Mounts and checks the volume, and decides how the machine joins the Swarm. Stops Docker if it must not run.
     async fn judge(&mut self, runs: &mut bool) -> Result<(BootFinding, Option<VolumeRecord>, Entry), OperatorError> {
-        let mut found = self.ground.look()?;
+        let mut found = self.state_volume.observe()?;
         if let Some(disk) = &self.document.disk {
             let result =
                 Disk::of(&self.document, &self.places.document, disk, &self.places.state).mount(found.mounted).await;
@@ -340,21 +340,21 @@ impl Machine<'_> {
                 }
             };
             mounted.report(&disk.serial, &mut self.steps);
-            found = self.ground.look()?;
+            found = self.state_volume.observe()?;
         }
         if let BootStep::DiscardSwarm(record) = boot(&self.document, &found) {
             if std::mem::take(runs) {
                 self.stop_engine().await?;
             }
-            self.ground.discard_swarm(&record)?;
+            self.state_volume.discard_swarm(&record)?;
             let what = "deleted the Swarm state of the removed node from the volume; all other data is kept";
             self.steps.did("boot-discard", what.to_owned());
-            found = self.ground.look()?;
+            found = self.state_volume.observe()?;
         }
         let decide = if self.force_new_cluster { boot_new_cluster } else { boot };
         let why = match decide(&self.document, &found) {
             BootStep::Start { finding, record, entry } => {
-                self.steps.is("boot-volume", self.ground.shown(&self.document));
+                self.steps.is("boot-volume", self.state_volume.shown(&self.document));
                 return Ok((finding, record, entry));
             }
             BootStep::DiscardSwarm(_) => {
@@ -385,7 +385,7 @@ impl Machine<'_> {
     async fn tell(&self, found: BootFinding) {
         let entering = Entering::of(&self.document, &self.places.document);
         let told = match &entering {
-            Ok(Some(entering)) => timeout(TELL_PATIENCE, entering.tell(&found)).await.unwrap_or(false),
+            Ok(Some(entering)) => timeout(TELL_TIMEOUT, entering.tell(&found)).await.unwrap_or(false),
             Ok(None) | Err(_) => false,
         };
         if told {
@@ -465,10 +465,10 @@ impl Machine<'_> {
         Ok(())
     }
 
-    async fn start_replica(&mut self) -> Result<(), OperatorError> {
+    async fn start_controller(&mut self) -> Result<(), OperatorError> {
         let failed =
             |why: String| OperatorError::new(codes::REPLICA_NOT_STARTED, format!("cannot start the controller: {why}"));
-        let started = self.services.keep(&replica(&self.places.program)).await.map_err(failed)?;
+        let started = self.services.keep(&controller(&self.places.program)).await.map_err(failed)?;
         let what = "the controller is running, and starts with the machine".to_owned();
         if started {
             self.steps.did("boot-replica", what)
@@ -484,10 +484,10 @@ impl Machine<'_> {
             Entry::LetIn => Entering::of(&self.document, &self.places.document)?,
             Entry::As(_) | Entry::ForceNewCluster(_) | Entry::Begin | Entry::Apart => None,
         };
-        let (expected, patience) = match entry {
-            Entry::As(node) | Entry::ForceNewCluster(node) => (Some(node), RETURN_PATIENCE),
-            Entry::Begin => (None, RETURN_PATIENCE),
-            Entry::LetIn => (None, ENTRY_PATIENCE),
+        let (expected, time_limit) = match entry {
+            Entry::As(node) | Entry::ForceNewCluster(node) => (Some(node), RETURN_TIMEOUT),
+            Entry::Begin => (None, RETURN_TIMEOUT),
+            Entry::LetIn => (None, ENTRY_TIMEOUT),
             Entry::Apart => return Ok(None),
         };
         let begun = Instant::now();
@@ -499,7 +499,7 @@ impl Machine<'_> {
             if let Part::Pending(why) = &part
                 && !why.is_empty()
                 && expected.is_some()
-                && begun.elapsed() > RETURN_PATIENCE / 2
+                && begun.elapsed() > RETURN_TIMEOUT / 2
                 && reported.is_none_or(|at: Instant| at.elapsed() > REPORT_EVERY)
             {
                 self.tell(BootFinding::DockerFails(why.clone())).await;
@@ -518,10 +518,10 @@ impl Machine<'_> {
                 Part::Pending(why) if why.is_empty() => "Docker is joining the Swarm".to_owned(),
                 Part::Pending(why) => format!("Docker is joining the Swarm: {why}"),
             };
-            if begun.elapsed() > patience {
+            if begun.elapsed() > time_limit {
                 return Err(OperatorError::new(
                     codes::NOT_IN_SWARM,
-                    format!("this machine is not in the Swarm after {} s: {said}", patience.as_secs()),
+                    format!("this machine is not in the Swarm after {} s: {said}", time_limit.as_secs()),
                 )
                 .with_help("run `kitc status` on a manager to see the reason"));
             }
@@ -529,7 +529,7 @@ impl Machine<'_> {
                 self.steps.is("boot-swarm", said.clone());
                 told = said;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         };
         if let Some(expected) = expected.filter(|expected| *expected != node) {
             self.stop_engine().await?;
@@ -537,7 +537,8 @@ impl Machine<'_> {
         }
         let (uid, address) = (self.document.uid.clone(), self.document.address.clone());
         let discarded_by = self.document.new_node.then_some(self.document.generation);
-        let changed = self.ground.write(&VolumeRecord { uid, address, node: Some(node.clone()), discarded_by })?;
+        let changed =
+            self.state_volume.write(&VolumeRecord { uid, address, node: Some(node.clone()), discarded_by })?;
         let what = format!("this machine is node {node} of the Swarm");
         if changed {
             self.steps.did("boot-node", what)
@@ -579,16 +580,16 @@ impl Machine<'_> {
     /// them.
     async fn part(&self) -> Result<Part, OperatorError> {
         let begun = Instant::now();
-        let mut patience = PART_PATIENCE;
+        let mut time_limit = PART_TIMEOUT;
         loop {
-            match self.engine.part(patience).await {
+            match self.engine.part(time_limit).await {
                 Ok(part) => return Ok(part),
                 Err(error @ EngineError::Refused(_)) => return Err(silent(&error)),
-                Err(error) if begun.elapsed() > ENGINE_PATIENCE => return Err(silent(&error)),
+                Err(error) if begun.elapsed() > ENGINE_TIMEOUT => return Err(silent(&error)),
                 // A refused connection takes no time.
                 Err(_) => {
-                    sleep(LOOK_EVERY).await;
-                    patience = (patience * 2).min(ENGINE_PATIENCE);
+                    sleep(POLL_INTERVAL).await;
+                    time_limit = (time_limit * 2).min(ENGINE_TIMEOUT);
                 }
             }
         }
@@ -620,7 +621,7 @@ fn boot_service(places: &BootPlaces) -> Service {
 }
 
 /// Returns the service of the controller.
-fn replica(program: &std::path::Path) -> Service {
+fn controller(program: &std::path::Path) -> Service {
     let program = program.display().to_string();
     Service {
         name: REPLICA,
@@ -657,6 +658,6 @@ mod tests {
         assert_eq!((*in_the_middle.lock().await, begun.elapsed().as_secs()), (1, 20));
         // If the work is never complete, there is no wait for it.
         assert_eq!(until_whole(pending::<u8>(), ready(()), pending()).await, None);
-        assert_eq!(begun.elapsed().as_secs(), 20 + WHOLE_PATIENCE.as_secs());
+        assert_eq!(begun.elapsed().as_secs(), 20 + WHOLE_TIMEOUT.as_secs());
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
 use super::join::{Asked, Entering};
-use super::{ENTRY_PATIENCE, LOOK_EVERY, Machine, RETURN_PATIENCE};
+use super::{ENTRY_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT};
 use crate::error::OperatorError;
 use crate::machine::ThisMachine;
 use crate::{atomic_file, codes, providers, services};
@@ -64,7 +64,7 @@ impl Machine<'_> {
         let copy = self.copy()?;
         let mut entering = Entering::of(&self.document, &self.places.document)?;
         let begun = Instant::now();
-        let patience = if copy.is_some() { COPY_AFTER } else { ENTRY_PATIENCE };
+        let time_limit = if copy.is_some() { COPY_AFTER } else { ENTRY_TIMEOUT };
         let mut said = "this machine has no join ticket".to_owned();
         while let Some(entering) = &mut entering {
             match entering.ask_for_secrets().await {
@@ -82,10 +82,10 @@ impl Machine<'_> {
                 said.clone_from(&entering.said);
                 self.steps.is("boot-secrets", format!("waiting for the secrets of the setup script; {said}"));
             }
-            if begun.elapsed() > patience {
+            if begun.elapsed() > time_limit {
                 break;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         match copy {
             Some(copy) => {
@@ -139,11 +139,11 @@ impl Machine<'_> {
             match provider.secrets(&self.document.uid).await {
                 Ok(secrets) => return Ok(secrets.map(|secrets| (graph, secrets))),
                 // The machine may not have the rights of its role yet.
-                Err(error) if begun.elapsed() > RETURN_PATIENCE => {
+                Err(error) if begun.elapsed() > RETURN_TIMEOUT => {
                     let why = format!("cannot read the secrets of the cluster: {error}");
                     return Err(OperatorError::new(codes::PROVIDER_SILENT, why));
                 }
-                Err(_) => sleep(LOOK_EVERY).await,
+                Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     }
@@ -152,11 +152,11 @@ impl Machine<'_> {
     async fn until_manager(&self) -> Result<(), OperatorError> {
         let begun = Instant::now();
         while !matches!(self.part().await?, Part::Active { is_manager: true, .. }) {
-            if begun.elapsed() > RETURN_PATIENCE {
-                let why = format!("this machine is not a Swarm manager after {} s", RETURN_PATIENCE.as_secs());
+            if begun.elapsed() > RETURN_TIMEOUT {
+                let why = format!("this machine is not a Swarm manager after {} s", RETURN_TIMEOUT.as_secs());
                 return Err(OperatorError::new(codes::NOT_IN_SWARM, why));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }

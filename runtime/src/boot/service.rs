@@ -15,8 +15,8 @@ use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::join::Entering;
-use super::state_volume::Ground;
-use super::{BootPlaces, ENTRY_PATIENCE, Machine, document_of};
+use super::state_volume::StateVolume;
+use super::{BootPlaces, ENTRY_TIMEOUT, Machine, document_of};
 use crate::atomic_file;
 use crate::clock::{Clock as _, SystemClock};
 use crate::codes;
@@ -201,12 +201,12 @@ impl Machine<'_> {
         let report = ServiceReport { generation, failure: Some("the machine is booting".to_owned()), removed: None };
         let begun = Instant::now();
         self.steps.is("boot-service", "waiting for the members of the service from a manager".to_owned());
-        let patience = if former.is_some() { LAST_ORDERS_AFTER } else { ENTRY_PATIENCE };
+        let time_limit = if former.is_some() { LAST_ORDERS_AFTER } else { ENTRY_TIMEOUT };
         let orders = loop {
             if let Some(orders) = entering.report_service(&report).await {
                 break Some(orders);
             }
-            if begun.elapsed() > patience {
+            if begun.elapsed() > time_limit {
                 break None;
             }
             sleep(STARTING_REPORT_EVERY).await;
@@ -218,7 +218,7 @@ impl Machine<'_> {
                 Progress { generation, orders, may_run: false, joins: false, promoted: false, healthy_on: None }
             }
             (None, None) => {
-                let why = format!("no manager answered within {} s", patience.as_secs());
+                let why = format!("no manager answered within {} s", time_limit.as_secs());
                 return Err(failed(why).with_help("run `kitc status` on a manager to see the state of this machine"));
             }
         };
@@ -279,7 +279,7 @@ impl Member<'_> {
         let mut progress = loop {
             let is_mounted = !self.document.has_volume || is_mounted(&self.data)?;
             if is_mounted
-                && Ground::at(&self.data).belongs_to(self.document)
+                && StateVolume::at(&self.data).belongs_to(self.document)
                 && let Some(progress) = self.progress()?
             {
                 break progress;
@@ -482,7 +482,7 @@ mod tests {
             node: None,
             discarded_by: None,
         };
-        Ground::at(&path("data")).write(&record).unwrap();
+        StateVolume::at(&path("data")).write(&record).unwrap();
         let member = Member { document: &document, directory: directory.path().to_owned(), data: path("data") };
         let progress = Progress {
             generation,

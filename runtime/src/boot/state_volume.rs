@@ -22,17 +22,17 @@ const MAX_RECORD_BYTES: usize = 16 << 10;
 /// Names that an empty volume may have: that of a new file system, and Kit's own.
 const NOTHING: [&str; 2] = ["lost+found", "kit"];
 
-pub(super) struct Ground {
+pub(super) struct StateVolume {
     state: PathBuf,
 }
 
-impl Ground {
+impl StateVolume {
     pub(super) fn at(state: &Path) -> Self {
         Self { state: state.to_owned() }
     }
 
     /// Returns the state of the directory.
-    pub(super) fn look(&self) -> Result<Found, OperatorError> {
+    pub(super) fn observe(&self) -> Result<Found, OperatorError> {
         let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
         let mounted = is_mounted(&self.state).map_err(|error| unreadable(error.to_string()))?;
         let other = self.other().map_err(|error| unreadable(format!("{}: {error}", self.state.display())))?;
@@ -122,27 +122,27 @@ mod tests {
     #[test]
     fn a_volume_says_whose_it_is() {
         let directory = tempfile::tempdir().unwrap();
-        let ground = Ground::at(directory.path());
-        let empty = ground.look().unwrap();
+        let state_volume = StateVolume::at(directory.path());
+        let empty = state_volume.observe().unwrap();
         assert_eq!((&empty.record, &empty.other, empty.mounted), (&FoundRecord::None, &None, false));
         fs::create_dir(directory.path().join("lost+found")).unwrap();
         let (uid, address) = ("u".into(), "managers.m1".into());
         let record = VolumeRecord { uid, address, node: None, discarded_by: None };
-        assert!(ground.write(&record).unwrap());
-        assert!(!ground.write(&record).unwrap());
-        let found = ground.look().unwrap();
+        assert!(state_volume.write(&record).unwrap());
+        assert!(!state_volume.write(&record).unwrap());
+        let found = state_volume.observe().unwrap();
         assert_eq!((found.record, found.other), (FoundRecord::Valid(record.clone()), None));
-        assert!(ground.write(&VolumeRecord { node: Some("n".into()), ..record }).unwrap());
+        assert!(state_volume.write(&VolumeRecord { node: Some("n".into()), ..record }).unwrap());
         fs::write(directory.path().join("a file"), "x").unwrap();
-        assert_eq!(ground.look().unwrap().other.as_deref(), Some("a file"));
+        assert_eq!(state_volume.observe().unwrap().other.as_deref(), Some("a file"));
         fs::write(directory.path().join(RECORD), "{").unwrap();
-        assert!(matches!(ground.look().unwrap().record, FoundRecord::Unreadable(_)));
+        assert!(matches!(state_volume.observe().unwrap().record, FoundRecord::Unreadable(_)));
     }
 
     #[test]
     fn a_removed_node_leaves_all_data_but_its_swarm_state() {
         let directory = tempfile::tempdir().unwrap();
-        let ground = Ground::at(directory.path());
+        let state_volume = StateVolume::at(directory.path());
         let kept = ["volumes/db/_data/rows", "image/layer", "kit/members/managers.m1/key"];
         let gone = ["swarm/certificates/swarm-node.crt", "swarm/raft/wal"];
         for file in kept.iter().chain(&gone) {
@@ -153,10 +153,10 @@ mod tests {
         let (uid, address) = ("u".into(), "managers.m1".into());
         let record = VolumeRecord { uid, address, node: None, discarded_by: Some(Generation(7)) };
         for _ in 0..2 {
-            ground.discard_swarm(&record).unwrap();
+            state_volume.discard_swarm(&record).unwrap();
             assert!(kept.iter().all(|file| directory.path().join(file).exists()));
             assert!(!gone.iter().any(|file| directory.path().join(file).exists()));
-            assert_eq!(ground.look().unwrap().record, FoundRecord::Valid(record.clone()));
+            assert_eq!(state_volume.observe().unwrap().record, FoundRecord::Valid(record.clone()));
         }
     }
 }

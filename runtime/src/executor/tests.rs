@@ -47,18 +47,18 @@ impl Clock for Arc<World> {
 
 #[async_trait]
 impl Provider for World {
-    async fn anchor(&self, _: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+    async fn cluster_claim(&self, _: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         if self.hangs {
             std::future::pending::<()>().await;
         }
         Ok(Some(ClusterClaim { uid: ClusterUid::from("u") }))
     }
 
-    async fn claim_anchor(&self, _: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(&self, _: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
         Ok(ClusterClaim { uid })
     }
 
-    async fn release_anchor(&self, _: &str, _: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(&self, _: &str, _: &ClusterUid) -> Result<(), ProviderError> {
         Ok(())
     }
 
@@ -95,7 +95,7 @@ impl Provider for World {
 
 #[async_trait]
 impl LeaderDetector for World {
-    async fn look(&self) -> Leadership {
+    async fn observe(&self) -> Leadership {
         if self.hangs {
             std::future::pending::<()>().await;
         }
@@ -240,7 +240,7 @@ async fn observation_times_out_with_errors() {
     assert!(matches!(seen.leadership, Leadership::Unknown(_)));
     assert!(matches!(seen.inventory, Some(Err(_))), "a failed listing is not an empty one");
     assert!(matches!(seen.swarm, Some(Err(_))));
-    assert!(seen.head.is_err(), "the Swarm is not asked without a leader");
+    assert!(seen.cluster_state.is_err(), "the Swarm is not asked without a leader");
 }
 
 #[tokio::test]
@@ -248,10 +248,10 @@ async fn observed_cluster_state_is_cached() {
     let directory = tempfile::tempdir().unwrap();
     let world = Arc::new(World::default());
     let executor = executor(&world, directory.path());
-    let head = ClusterState::first(ClusterUid::from("u"), RevisionId::from("sha256:00"));
-    assert!(matches!(executor.context.store.create_head(&head).await, CommitResult::Committed(_)));
+    let cluster_state = ClusterState::first(ClusterUid::from("u"), RevisionId::from("sha256:00"));
+    assert!(matches!(executor.context.store.create_state(&cluster_state).await, CommitResult::Committed(_)));
     let _ = executor.observe(EffectId(1), false).await;
-    assert_eq!(executor.state.cached_head().unwrap().value, head);
+    assert_eq!(executor.state.cached_state().unwrap().value, cluster_state);
 }
 
 #[tokio::test]

@@ -91,7 +91,7 @@ pub struct JoinService {
     /// The specification when the service started, with the managers.
     pub(crate) spec: Arc<Spec>,
     pub(crate) policy: Policy,
-    pub(crate) teller: Arc<EventReporter>,
+    pub(crate) reporter: Arc<EventReporter>,
     /// Reports of machines that did not start Docker.
     pub(crate) findings: Findings,
 }
@@ -99,14 +99,14 @@ pub struct JoinService {
 impl JoinService {
     /// Runs until it is dropped. Continues after errors.
     pub async fn run(self) {
-        let desk = Arc::new(self);
+        let join_service = Arc::new(self);
         loop {
             // In a task of its own, so that a panic does not end the service.
             let mut work = JoinSet::new();
-            work.spawn(Arc::clone(&desk).work());
+            work.spawn(Arc::clone(&join_service).work());
             if let Some(Err(error)) = work.join_next().await {
                 let what = format!("the join service crashed because of a bug in kitc; restarting it: {error}");
-                desk.teller.tell(Level::Error, "restart", None, what);
+                join_service.reporter.tell(Level::Error, "restart", None, what);
             }
             sleep(BEGIN_ANEW_AFTER).await;
         }
@@ -115,20 +115,20 @@ impl JoinService {
     async fn work(self: Arc<Self>) {
         let (own, listener) = self.listen().await;
         let (asked, asking) = mpsc::channel(MAX_WAITING);
-        let refusals = Arc::new(Refusals::of(Arc::clone(&self.teller)));
-        let clerk = JoinWorker::new(
+        let refusals = Arc::new(Refusals::of(Arc::clone(&self.reporter)));
+        let join_worker = JoinWorker::new(
             own,
             self.context.clone(),
             Arc::clone(&self.tokens),
             Arc::clone(&self.spec),
             self.policy.clone(),
-            Arc::clone(&self.teller),
+            Arc::clone(&self.reporter),
             Arc::clone(&refusals),
             self.findings.clone(),
         );
         let counter = Arc::new(JoinQueue { asked, refusals });
         // Both end together.
-        tokio::join!(clerk.work(asking), join_protocol::serve(listener, self.certificates.clone(), counter));
+        tokio::join!(join_worker.work(asking), join_protocol::serve(listener, self.certificates.clone(), counter));
     }
 
     /// Listens at the machine's IP address, once it has that.
@@ -144,7 +144,7 @@ impl JoinService {
             };
             if !told {
                 let what = format!("new machines cannot join through this manager: {failed}");
-                self.teller.tell(Level::Warn, "tickets", None, what);
+                self.reporter.tell(Level::Warn, "tickets", None, what);
                 told = true;
             }
             sleep(LISTEN_EVERY).await;

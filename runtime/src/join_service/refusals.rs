@@ -20,18 +20,18 @@ type Refusal = (IpAddr, Option<Address>, String);
 
 /// Recently logged refusals.
 pub(crate) struct Refusals {
-    teller: Arc<EventReporter>,
+    reporter: Arc<EventReporter>,
     told: Mutex<BTreeMap<Refusal, u64>>,
 }
 
 impl Refusals {
-    pub(crate) fn of(teller: Arc<EventReporter>) -> Self {
-        Self { teller, told: Mutex::default() }
+    pub(crate) fn of(reporter: Arc<EventReporter>) -> Self {
+        Self { reporter, told: Mutex::default() }
     }
 
     /// Logs the refusal of a request from `from`. `address` is the member if the request had a valid ticket.
     pub(crate) fn tell(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
-        let now_ms = self.teller.clock.now().boot_ms;
+        let now_ms = self.reporter.clock.now().boot_ms;
         {
             let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
             told.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < TELL_AGAIN_MS);
@@ -42,6 +42,6 @@ impl Refusals {
             told.insert(key, now_ms);
         }
         let what = format!("refused the join request from {from}: {why} ({code})");
-        self.teller.tell_code(Level::Warn, "ticket-refused", address, what, Some(codes::TICKET_REFUSED));
+        self.reporter.tell_code(Level::Warn, "ticket-refused", address, what, Some(codes::TICKET_REFUSED));
     }
 }

@@ -60,7 +60,7 @@ impl EventSink for World {
 
 #[async_trait]
 impl LeaderDetector for World {
-    async fn look(&self) -> Leadership {
+    async fn observe(&self) -> Leadership {
         self.leadership.lock().unwrap().clone()
     }
 }
@@ -86,15 +86,15 @@ impl SwarmControl for World {
 
 #[async_trait]
 impl Provider for World {
-    async fn anchor(&self, _: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+    async fn cluster_claim(&self, _: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         Ok(None)
     }
 
-    async fn claim_anchor(&self, _: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(&self, _: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
         Ok(ClusterClaim { uid })
     }
 
-    async fn release_anchor(&self, _: &str, _: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(&self, _: &str, _: &ClusterUid) -> Result<(), ProviderError> {
         Ok(())
     }
 
@@ -118,19 +118,19 @@ impl Provider for World {
 
 #[async_trait]
 impl SpecStore for World {
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         if self.state_is_unreadable.load(Ordering::SeqCst) {
             return Err(StoreError::Unavailable("a test".to_owned()));
         }
-        self.store.head().await
+        self.store.cluster_state().await
     }
 
-    async fn create_head(&self, head: &ClusterState) -> CommitResult {
-        self.store.create_head(head).await
+    async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
+        self.store.create_state(cluster_state).await
     }
 
-    async fn update_head(&self, base: StateVersion, head: &ClusterState) -> CommitResult {
-        let written = self.store.update_head(base, head).await;
+    async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
+        let written = self.store.update_state(base, cluster_state).await;
         if self.results_are_unknown.load(Ordering::SeqCst) {
             CommitResult::Unknown("a test".to_owned())
         } else {
@@ -242,7 +242,7 @@ fn graph() -> Graph {
     graph
 }
 
-fn marks(address: &str) -> OwnershipTags {
+fn ownership(address: &str) -> OwnershipTags {
     let (uid, address) = (ClusterUid::from(UID), Address::from(address));
     let token = Token::of_generation(&uid, &address, Generation(4));
     OwnershipTags { uid, address, generation: Generation(4), content: "c".into(), token }
@@ -251,7 +251,7 @@ fn marks(address: &str) -> OwnershipTags {
 fn machine(address: &str, last: u8) -> Machine {
     Machine {
         id: kit_model::MachineId::new(format!("i-{address}")),
-        marks: marks(address),
+        ownership: ownership(address),
         state: MachineState::Running,
         ip: Some(ip(last)),
     }
@@ -285,16 +285,16 @@ impl TestService {
         let graph = graph();
         let revision = RevisionId::new(graph.hash.as_str());
         store.put_revision(&revision, &graph.to_canonical_bytes()).await.unwrap();
-        let mut head = ClusterState::first(UID.into(), revision.clone());
+        let mut cluster_state = ClusterState::first(UID.into(), revision.clone());
         for address in ["managers.m2", "workers.1"] {
             let operation = serde_json::json!({
                 "kind": "create", "generation": 4, "revision": revision, "begun_wall_ms": 1000,
             });
-            head.operations.insert(address.into(), serde_json::from_value::<Operation>(operation).unwrap());
+            cluster_state.operations.insert(address.into(), serde_json::from_value::<Operation>(operation).unwrap());
         }
-        assert!(matches!(store.create_head(&head).await, CommitResult::Committed(_)));
+        assert!(matches!(store.create_state(&cluster_state).await, CommitResult::Committed(_)));
         let held = VolumeState::Held(Attachment { machine: "i-managers.m2".into(), attached: true });
-        let volume = Volume { id: "v".into(), marks: marks("managers.m2"), state: held, formed: false };
+        let volume = Volume { id: "v".into(), ownership: ownership("managers.m2"), state: held, formed: false };
         let world = Arc::new(World {
             wall_ms: AtomicU64::new(2000),
             leadership: Mutex::new(Leadership::Leader),
@@ -322,23 +322,23 @@ impl TestService {
             host: Arc::clone(&world) as _,
             clock: Arc::new(Arc::clone(&world)),
         };
-        let teller = Arc::new(EventReporter {
+        let reporter = Arc::new(EventReporter {
             member: "managers.m1".into(),
             clock: Arc::new(Arc::clone(&world)),
             log: EventLog::in_directory(directory.path()),
             events: Arc::clone(&world) as _,
         });
         let spec = crate::operator::Revision::of(&graph).unwrap().spec;
-        let refusals = Arc::new(Refusals::of(Arc::clone(&teller)));
+        let refusals = Arc::new(Refusals::of(Arc::clone(&reporter)));
         let tokens = Arc::clone(&world) as _;
         let findings = Findings::default();
-        let clerk = JoinWorker::new(
+        let join_worker = JoinWorker::new(
             ip(101),
             context,
             tokens,
             spec,
             Policy::default(),
-            teller,
+            reporter,
             Arc::clone(&refusals),
             findings.clone(),
         );
@@ -347,7 +347,7 @@ impl TestService {
         let at = listener.local_addr().unwrap();
         let serving =
             join_protocol::serve(listener, directory.path().to_owned(), Arc::new(JoinQueue { asked, refusals }) as _);
-        let running = vec![tokio::spawn(clerk.work(asking)), tokio::spawn(serving)];
+        let running = vec![tokio::spawn(join_worker.work(asking)), tokio::spawn(serving)];
         Self { world, at, pin, findings, running, _directory: directory }
     }
 
@@ -363,15 +363,15 @@ impl TestService {
         }
     }
 
-    async fn head(&self) -> ClusterState {
-        self.world.store.head().await.unwrap().unwrap().value
+    async fn cluster_state(&self) -> ClusterState {
+        self.world.store.cluster_state().await.unwrap().unwrap().value
     }
 
     /// Changes the cluster state, as an operator or another controller does.
     async fn journal(&self, change: impl FnOnce(&mut ClusterState)) {
-        let Versioned { version, mut value } = self.world.store.head().await.unwrap().unwrap();
+        let Versioned { version, mut value } = self.world.store.cluster_state().await.unwrap().unwrap();
         change(&mut value);
-        assert!(matches!(self.world.store.update_head(version, &value).await, CommitResult::Committed(_)));
+        assert!(matches!(self.world.store.update_state(version, &value).await, CommitResult::Committed(_)));
     }
 
     /// Returns the logged refusals: member, code and message.
@@ -432,18 +432,18 @@ async fn ticket_use_is_committed_before_the_answer() {
     let Answer::Granted(welcome) = service.ask(102, &request("managers.m2", M2, 1)).await else { panic!("refused") };
     assert_eq!(welcome.token.expose(), "SWMTKN-1-x-Manager-0");
     assert_eq!((welcome.ip, welcome.managers), (ip(102), vec![ip(101), ip(102), ip(103)]));
-    let head = service.head().await;
-    assert_eq!(head.redeemed[&"managers.m2".into()].nonce, Nonce::new([1; 16]).hash());
+    let cluster_state = service.cluster_state().await;
+    assert_eq!(cluster_state.redeemed[&"managers.m2".into()].nonce, Nonce::new([1; 16]).hash());
     // The same machine may repeat its request. Another one is refused.
     assert!(matches!(service.ask(102, &request("managers.m2", M2, 1)).await, Answer::Granted(_)));
-    assert_eq!(service.head().await, head, "the cluster state does not change again");
+    assert_eq!(service.cluster_state().await, cluster_state, "the cluster state does not change again");
     assert_eq!(service.refused(102, &request("managers.m2", M2, 2)).await, ("other-nonce".to_owned(), false));
     let told = service.told();
     let (address, code) = (Some("managers.m2".to_owned()), Some("KIT8047".to_owned()));
     assert!(told.iter().any(|one| one.0 == address && one.1 == code && one.2.contains("(other-nonce)")), "{told:?}");
     assert!(told.iter().all(|one| one.2.contains("127.0.0.102")), "{told:?}");
     // Neither the log nor the cluster state has a secret.
-    let everything = service.all_events() + &serde_json::to_string(&head).unwrap();
+    let everything = service.all_events() + &serde_json::to_string(&cluster_state).unwrap();
     let shown = serde_json::to_value(request("managers.m2", M2, 1)).unwrap();
     for secret in ["SWMTKN", shown["ticket"].as_str().unwrap(), shown["nonce"].as_str().unwrap()] {
         assert!(!everything.contains(secret), "{everything}");
@@ -475,7 +475,7 @@ async fn invalid_tickets_are_refused_and_logged() {
     assert_eq!(answers.2, never("wrong-ticket"));
     assert_eq!(answers.3, later("not-intended"));
     assert_eq!(answers.4, never("wrong-ticket"));
-    assert!(service.head().await.redeemed.is_empty());
+    assert!(service.cluster_state().await.redeemed.is_empty());
     // Without a valid ticket, the member in the request is not logged.
     let told = service.told();
     let named = |word: &str| told.iter().filter(|one| one.2.contains(word)).all(|one| one.0.is_some());
@@ -500,22 +500,22 @@ async fn only_the_leader_grants_requests() {
     assert_eq!(service.ask(102, &asks).await, Answer::NotLeader { leader: Some(ip(103)) });
     *service.world.leadership.lock().unwrap() = Leadership::NoLeader("a test".to_owned());
     assert_eq!(service.ask(102, &asks).await, Answer::NotLeader { leader: None });
-    assert!(service.head().await.redeemed.is_empty());
+    assert!(service.cluster_state().await.redeemed.is_empty());
 }
 
 #[tokio::test]
 async fn concurrent_requests_share_one_write() {
     let service = TestService::begin().await;
-    let before = service.world.store.head().await.unwrap().unwrap().version;
+    let before = service.world.store.cluster_state().await.unwrap().unwrap().version;
     // The first request starts a batch. The others wait for the next one.
     let (one, two) = (request("managers.m2", M2, 1), request("workers.1", ("workers.1", 4), 2));
     let answers = tokio::join!(service.ask(102, &one), service.ask(7, &two));
     let (Answer::Granted(manager), Answer::Granted(worker)) = answers else { panic!("{answers:?}") };
     assert!(manager.token.expose().contains("Manager") && worker.token.expose().contains("Worker"));
     assert_eq!(worker.ip, ip(7), "a slot has the IP address of its listed machine");
-    let head = service.head().await;
-    assert_eq!((head.redeemed.len(), head.tokens_used.len()), (2, 2));
-    let after = service.world.store.head().await.unwrap().unwrap().version;
+    let cluster_state = service.cluster_state().await;
+    assert_eq!((cluster_state.redeemed.len(), cluster_state.tokens_used.len()), (2, 2));
+    let after = service.world.store.cluster_state().await.unwrap().unwrap().version;
     assert!(after.0 - before.0 <= 2, "{} writes", after.0 - before.0);
 }
 
@@ -530,10 +530,10 @@ async fn used_token_is_rotated_after_the_machine_joined() {
     assert!(changed().is_empty(), "both are still joining");
     service.world.nodes.lock().unwrap().nodes.push(node("managers.m2"));
     // While the cluster is paused, no token is rotated.
-    service.journal(|head| head.paused = Some("a test".to_owned())).await;
+    service.journal(|cluster_state| cluster_state.paused = Some("a test".to_owned())).await;
     sleep(Duration::from_secs(5)).await;
     assert!(changed().is_empty());
-    service.journal(|head| head.paused = None).await;
+    service.journal(|cluster_state| cluster_state.paused = None).await;
     sleep(Duration::from_secs(5)).await;
     assert_eq!(changed(), [BTreeSet::from([NodeRole::Manager])], "only the managers' token, once");
     // A machine that is still joining gets the new token.
@@ -541,8 +541,8 @@ async fn used_token_is_rotated_after_the_machine_joined() {
     service.world.nodes.lock().unwrap().nodes.push(node("workers.1"));
     sleep(Duration::from_secs(5)).await;
     assert_eq!(changed().last(), Some(&BTreeSet::from([NodeRole::Worker])));
-    let head = service.head().await;
-    assert!(head.redeemed.is_empty() && head.tokens_used.is_empty());
+    let cluster_state = service.cluster_state().await;
+    assert!(cluster_state.redeemed.is_empty() && cluster_state.tokens_used.is_empty());
     assert_eq!(changed().len(), 2);
     assert!(service.all_events().contains("join tokens for managers"));
 }
@@ -561,7 +561,7 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
     // From now on, the ticket belongs to this machine, which can still join.
     assert_eq!(service.refused(7, &worker(2).for_secrets()).await, ("other-nonce".to_owned(), false));
     assert_eq!(service.refused(8, &worker(1).for_secrets()).await, ("other-address".to_owned(), true));
-    assert!(service.head().await.tokens_used.is_empty());
+    assert!(service.cluster_state().await.tokens_used.is_empty());
     assert!(matches!(service.ask(7, &worker(1)).await, Answer::Granted(_)));
     let told = service.all_events();
     assert!(told.contains("got the secrets of its setup script: token") && !told.contains(SECRET), "{told}");
@@ -572,7 +572,7 @@ async fn boot_report_is_stored_and_changes_nothing() {
     let service = TestService::begin().await;
     let lost = BootFinding::NewNode(kit_model::NewNodeReason::RaftLost);
     let refused = BootFinding::Refused(format!("the disk \u{1b}[2Jvol1 {}", "x".repeat(2000)));
-    let journal = service.head().await;
+    let journal = service.cluster_state().await;
     // A ticket proves the identity of the machine even after it has expired.
     service.world.wall_ms.store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
     let report = |found: &BootFinding| request("managers.m2", M2, 1).reporting(found.clone());
@@ -600,7 +600,7 @@ async fn boot_report_is_stored_and_changes_nothing() {
         never("other-address")
     );
     assert_eq!(service.findings.all().len(), 1);
-    assert_eq!((service.head().await, service.world.listed.load(Ordering::SeqCst)), (journal, 0));
+    assert_eq!((service.cluster_state().await, service.world.listed.load(Ordering::SeqCst)), (journal, 0));
     // A follower returns the address of the leader.
     *service.world.leadership.lock().unwrap() = Leadership::Follower(Some("managers.m3".into()));
     assert_eq!(service.ask(102, &report(&lost)).await, Answer::NotLeader { leader: Some(ip(103)) });
@@ -632,12 +632,12 @@ async fn only_the_current_machine_may_report() {
     // A machine with an open operation need not be listed, and a listed one needs no operation.
     assert_eq!(service.ask(102, &report(4)).await, Answer::Stored);
     assert_eq!(listed(), at_once + 2);
-    service.journal(|head| head.operations.clear()).await;
+    service.journal(|cluster_state| cluster_state.operations.clear()).await;
     assert_eq!(service.ask(102, &report(4)).await, Answer::Stored);
     assert_eq!((service.findings.all().len(), listed()), (1, at_once + 3));
     // Reports of one batch share a listing. The report of a replaced machine is refused, and its earlier one is
     // deleted.
-    service.world.inventory.lock().unwrap().machines[0].marks.generation = Generation(5);
+    service.world.inventory.lock().unwrap().machines[0].ownership.generation = Generation(5);
     let (former, other) = (report(4), report(3));
     let answers = tokio::join!(service.refused(102, &former), service.refused(102, &other));
     assert_eq!(answers, (no_machine.clone(), no_machine));

@@ -63,7 +63,7 @@ enum Found {
 /// Observations that the reports of one batch share. Each is made once, when it is needed.
 #[derive(Default)]
 struct Round {
-    head: Option<Result<Versioned<ClusterState>, String>>,
+    cluster_state: Option<Result<Versioned<ClusterState>, String>>,
     seen: Option<Result<(Inventory, SwarmView), String>>,
     pin: Option<SwarmPin>,
 }
@@ -76,7 +76,7 @@ pub(crate) struct JoinWorker {
     spec: Arc<Spec>,
     specs: Vec<(RevisionId, Arc<Spec>)>,
     policy: Policy,
-    teller: Arc<EventReporter>,
+    reporter: Arc<EventReporter>,
     refusals: Arc<Refusals>,
     findings: Findings,
     key: Option<TicketKey>,
@@ -90,11 +90,11 @@ impl JoinWorker {
         tokens: Arc<dyn Tokens>,
         spec: Arc<Spec>,
         policy: Policy,
-        teller: Arc<EventReporter>,
+        reporter: Arc<EventReporter>,
         refusals: Arc<Refusals>,
         findings: Findings,
     ) -> Self {
-        Self { own, context, tokens, spec, specs: Vec::new(), policy, teller, refusals, findings, key: None }
+        Self { own, context, tokens, spec, specs: Vec::new(), policy, reporter, refusals, findings, key: None }
     }
 
     /// Runs until the queue is closed.
@@ -108,7 +108,7 @@ impl JoinWorker {
                 let failed = self.change_tokens().await.err();
                 if let Some(why) = failed.as_ref().filter(|why| trouble.as_ref() != Some(*why)) {
                     let what = format!("cannot rotate the Swarm's join tokens yet: {why}");
-                    self.teller.tell(Level::Warn, "tokens", None, what);
+                    self.reporter.tell(Level::Warn, "tokens", None, what);
                 }
                 trouble = failed;
                 tokens_at = Instant::now() + TOKENS_EVERY;
@@ -130,7 +130,7 @@ impl JoinWorker {
 
     /// Answers a batch of requests.
     async fn round(&mut self, waiting: Vec<Asked>) {
-        let not_here = match self.context.detector.look().await {
+        let not_here = match self.context.detector.observe().await {
             Leadership::Leader => None,
             Leadership::Follower(leader) => Some(leader.and_then(|leader| self.spec.members.get(&leader)?.ip)),
             Leadership::NoLeader(_) | Leadership::Unknown(_) => Some(None),
@@ -206,7 +206,7 @@ impl JoinWorker {
         let is_service = matches!(found, BootFinding::Service(_));
         if self.findings.hear(&asking.address, asking.generation, found) {
             let (level, kind) = if is_service { (Level::Info, "service") } else { (Level::Warn, "boot-finding") };
-            self.teller.tell(level, kind, Some(&asking.address), what);
+            self.reporter.tell(level, kind, Some(&asking.address), what);
         }
         if is_service { self.service_orders(&asking.address, round).await } else { Ok(Answer::Stored) }
     }
@@ -216,16 +216,17 @@ impl JoinWorker {
         if round.pin.is_none() {
             round.pin = Some(self.tokens.pin().await?);
         }
-        let (Some(Ok(head)), Some(pin)) = (&round.head, round.pin.clone()) else {
+        let (Some(Ok(cluster_state)), Some(pin)) = (&round.cluster_state, round.pin.clone()) else {
             return Err("cannot read the cluster state".to_owned());
         };
         let services = service_reports(&self.findings.all());
-        let membership = membership(&head.value, &self.spec, &services, address);
+        let membership = membership(&cluster_state.value, &self.spec, &services, address);
         // While an update is stopped, machines are created from the last good revision.
-        let is_stopped = |stopped: &StoppedUpdate| stopped.revision == head.value.revision;
-        let last_good = head.value.last_good.get(address.group());
-        let revision = last_good.filter(|_| head.value.stopped_updates.get(address.group()).is_some_and(is_stopped));
-        let (managers, revision) = (self.spec.manager_ips(), revision.unwrap_or(&head.value.revision).clone());
+        let is_stopped = |stopped: &StoppedUpdate| stopped.revision == cluster_state.value.revision;
+        let last_good = cluster_state.value.last_good.get(address.group());
+        let revision =
+            last_good.filter(|_| cluster_state.value.stopped_updates.get(address.group()).is_some_and(is_stopped));
+        let (managers, revision) = (self.spec.manager_ips(), revision.unwrap_or(&cluster_state.value.revision).clone());
         let spec = self.spec_of(&revision).await?;
         let service = spec.group_of(address).and_then(|group| group.service.as_ref());
         let (Some(membership), Some(service)) = (membership, service) else {
@@ -245,23 +246,24 @@ impl JoinWorker {
         if !asking.ticket_is_good {
             return Ok(Some(NotRedeemed::WrongTicket));
         }
-        if round.head.is_none() {
-            let head = self.head().await;
-            round.head =
-                Some(head.and_then(|head| head.ok_or_else(|| "the cluster state does not exist yet".to_owned())));
+        if round.cluster_state.is_none() {
+            let cluster_state = self.cluster_state().await;
+            round.cluster_state = Some(cluster_state.and_then(|cluster_state| {
+                cluster_state.ok_or_else(|| "the cluster state does not exist yet".to_owned())
+            }));
         }
-        let Some(head) = &round.head else { return Err("cannot read the cluster state".to_owned()) };
-        let head = &head.as_ref().map_err(Clone::clone)?.value;
-        if asking.uid != head.uid {
+        let Some(cluster_state) = &round.cluster_state else { return Err("cannot read the cluster state".to_owned()) };
+        let cluster_state = &cluster_state.as_ref().map_err(Clone::clone)?.value;
+        if asking.uid != cluster_state.uid {
             return Ok(Some(NotRedeemed::WrongTicket));
         }
-        if let Ok(spec) = self.spec_of(&head.revision).await {
+        if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
         let member = self.spec.members.get(&asking.address).and_then(|member| member.ip);
         // A member that leaves its service still reports.
         let leaving = || {
-            let members = head.services.get(asking.address.group())?;
+            let members = cluster_state.services.get(asking.address.group())?;
             Some(members.get(asking.address.within_group()?)?.ip)
         };
         // A spot instance has no fixed address: the provider's listing has it.
@@ -276,11 +278,13 @@ impl JoinWorker {
             return Ok((!is_own || !has_service).then_some(NotRedeemed::NotLetIn(JoinDenied::NotIntended)));
         }
         // The ticket of a replaced machine is still valid, and the machine may boot once more.
-        if !is_spot && head.intent(&asking.address).is_some_and(|intent| intent.generation == asking.generation) {
+        if !is_spot
+            && cluster_state.intent(&asking.address).is_some_and(|intent| intent.generation == asking.generation)
+        {
             return Ok(None);
         }
         if round.seen.is_none() {
-            round.seen = Some(self.look(head).await);
+            round.seen = Some(self.observe(cluster_state).await);
         }
         let Some(seen) = &round.seen else { return Err("cannot list the machines".to_owned()) };
         let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
@@ -299,7 +303,7 @@ impl JoinWorker {
         let key = self.key().await?;
         let asking: Vec<Asking> = waiting.iter().map(|asked| asking_of(asked, &key)).collect();
         for _ in 0..MAX_WRITES {
-            let Some(Versioned { version, value: before }) = self.head().await? else {
+            let Some(Versioned { version, value: before }) = self.cluster_state().await? else {
                 return Err("the cluster state does not exist yet".to_owned());
             };
             let (found, after) = self.judged(&before, &asking).await?;
@@ -307,7 +311,7 @@ impl JoinWorker {
                 return Ok(found);
             }
             pass(Point::RedemptionToWrite, "");
-            match self.context.store.update_head(version, &after).await {
+            match self.context.store.update_state(version, &after).await {
                 CommitResult::Committed(_) => {
                     pass(Point::RedemptionWritten, "");
                     return Ok(found);
@@ -322,12 +326,16 @@ impl JoinWorker {
     }
 
     /// Decides about join requests. Returns the results and the new cluster state.
-    async fn judged(&mut self, head: &ClusterState, asking: &[Asking]) -> Result<(Vec<Found>, ClusterState), String> {
+    async fn judged(
+        &mut self,
+        cluster_state: &ClusterState,
+        asking: &[Asking],
+    ) -> Result<(Vec<Found>, ClusterState), String> {
         // The committed revision has the managers. If it cannot be read, the last known one is used.
-        if let Ok(spec) = self.spec_of(&head.revision).await {
+        if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
-        let mut after = head.clone();
+        let mut after = cluster_state.clone();
         let mut found = Vec::with_capacity(asking.len());
         let mut seen: Option<(Inventory, SwarmView)> = None;
         for one in asking {
@@ -353,7 +361,7 @@ impl JoinWorker {
             let (inventory, nodes) = match &seen {
                 Some((inventory, nodes)) => (inventory, nodes),
                 None => {
-                    let (inventory, nodes) = &*seen.insert(self.look(head).await?);
+                    let (inventory, nodes) = &*seen.insert(self.observe(cluster_state).await?);
                     (inventory, nodes)
                 }
             };
@@ -383,7 +391,7 @@ impl JoinWorker {
                     Ok(secrets) => {
                         let names = fingerprints.into_keys().collect::<Vec<_>>().join(", ");
                         let told = format!("machine at {} got the secrets of its setup script: {names}", asked.from);
-                        self.teller.tell(Level::Info, "secrets", Some(address), told);
+                        self.reporter.tell(Level::Info, "secrets", Some(address), told);
                         Answer::Secrets(secrets)
                     }
                     Err(why) => failed(why),
@@ -404,7 +412,7 @@ impl JoinWorker {
                     NodeRole::Worker => "a worker",
                 };
                 let told = format!("machine at {} used its join ticket, and joins the Swarm as {what}", asked.from);
-                self.teller.tell(Level::Info, "let-in", Some(address), told);
+                self.reporter.tell(Level::Info, "let-in", Some(address), told);
                 self.findings.forget(address);
                 // Docker only tries the first address, so it must be that of the leader.
                 let others = self.spec.manager_ips().into_iter().filter(|ip| *ip != self.own);
@@ -433,25 +441,25 @@ impl JoinWorker {
 
     /// Rotates join tokens that were used, once no machine is joining with them. If a machine still is, it has to ask again.
     async fn change_tokens(&self) -> Result<(), String> {
-        if self.context.detector.look().await != Leadership::Leader {
+        if self.context.detector.observe().await != Leadership::Leader {
             return Ok(());
         }
         // After an error, the next call tries again.
-        let Ok(Some(Versioned { version, value: head })) = self.head().await else { return Ok(()) };
-        if head.tokens_used.is_empty() || head.paused.is_some() || head.destroying {
+        let Ok(Some(Versioned { version, value: cluster_state })) = self.cluster_state().await else { return Ok(()) };
+        if cluster_state.tokens_used.is_empty() || cluster_state.paused.is_some() || cluster_state.destroying {
             return Ok(());
         }
-        let (_, nodes) = self.look(&head).await?;
-        let roles = tokens_to_change(&head, &nodes, &self.policy, self.context.clock.now());
+        let (_, nodes) = self.observe(&cluster_state).await?;
+        let roles = tokens_to_change(&cluster_state, &nodes, &self.policy, self.context.clock.now());
         if roles.is_empty() {
             return Ok(());
         }
         self.tokens.change(&roles).await?;
         pass(Point::TokensChanged, &names_of(&roles));
-        match self.context.store.update_head(version, &tokens_changed(&head, &roles)).await {
+        match self.context.store.update_state(version, &tokens_changed(&cluster_state, &roles)).await {
             CommitResult::Committed(_) => {
                 let what = format!("rotated the Swarm's join tokens for {}", names_of(&roles));
-                self.teller.tell(Level::Info, "tokens", None, what);
+                self.reporter.tell(Level::Info, "tokens", None, what);
             }
             // They are rotated again, which does no harm.
             CommitResult::Stale | CommitResult::Unknown(_) => {}
@@ -459,21 +467,21 @@ impl JoinWorker {
         Ok(())
     }
 
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, String> {
-        self.context.store.head().await.map_err(|error| error.to_string())
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, String> {
+        self.context.store.cluster_state().await.map_err(|error| error.to_string())
     }
 
-    async fn look(&self, head: &ClusterState) -> Result<(Inventory, SwarmView), String> {
-        let patience = Duration::from_millis(self.policy.call_timeout_ms);
-        let listed = timeout(patience, async {
-            tokio::join!(self.context.provider.list(&head.uid, &[]), self.context.swarm.nodes())
+    async fn observe(&self, cluster_state: &ClusterState) -> Result<(Inventory, SwarmView), String> {
+        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        let listed = timeout(time_limit, async {
+            tokio::join!(self.context.provider.list(&cluster_state.uid, &[]), self.context.swarm.nodes())
         });
         let (inventory, nodes) = listed.await.map_err(|_| "the provider did not answer in time".to_owned())?;
         let inventory = inventory.map_err(|error| error.to_string())?;
         if inventory.complete {
             // Reports of machines that were replaced are deleted.
             self.findings.keep(|address, generation| {
-                let intended = head.intent(address).is_some_and(|intent| intent.generation == generation);
+                let intended = cluster_state.intent(address).is_some_and(|intent| intent.generation == generation);
                 intended || is_listed(&inventory, address, generation)
             });
         }
@@ -513,7 +521,9 @@ fn fingerprints_of(spec: &Spec, address: &Address) -> BTreeMap<String, Option<St
 
 /// True if the machine of this generation exists.
 fn is_listed(inventory: &Inventory, address: &Address, generation: Generation) -> bool {
-    inventory.machines_of(address).any(|machine| machine.marks.generation == generation && !machine.state.is_terminal())
+    inventory
+        .machines_of(address)
+        .any(|machine| machine.ownership.generation == generation && !machine.state.is_terminal())
 }
 
 /// Shortens a machine's error message, and removes control characters. It is untrusted, and shown on terminals.

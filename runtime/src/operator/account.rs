@@ -14,7 +14,7 @@ use crate::codes;
 use crate::error::OperatorError;
 
 /// Interval between checks. The managers share the account's request limits.
-const LOOK_EVERY: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 impl Operator {
     /// Returns true if the Swarm was initialized, by the tags of the volumes.
@@ -22,27 +22,27 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn is_formed(&self) -> Result<bool, OperatorError> {
-        match self.anchor().await? {
+        match self.cluster_claim().await? {
             None => Ok(false),
-            Some(anchor) => Ok(kit_planner::is_formed(&self.list(&anchor.uid, None).await?)),
+            Some(cluster_claim) => Ok(kit_planner::is_formed(&self.list(&cluster_claim.uid, None).await?)),
         }
     }
 
     /// Waits until all resources and machines exist, and the managers have joined the Swarm.
     ///
     /// # Errors
-    /// If it takes longer than `patience`, a machine has another revision, or the managers only know a part of this one.
+    /// If it takes longer than `time_limit`, a machine has another revision, or the managers only know a part of this one.
     pub async fn follow_account(
         &self,
         revision: &Revision,
-        patience: Duration,
+        time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
         if self.is_told_whole(revision).await.is_err() {
-            self.follow_what_is_told(&self.backend.beginning(revision)?.spec, patience, progress).await?;
+            self.follow_what_is_told(&self.backend.beginning(revision)?.spec, time_limit, progress).await?;
             self.is_told_whole(revision).await?;
         }
-        self.follow_what_is_told(&revision.spec, patience, progress).await
+        self.follow_what_is_told(&revision.spec, time_limit, progress).await
     }
 
     /// Checks that the managers know all of `revision`, as far as the provider shows that.
@@ -53,10 +53,10 @@ impl Operator {
         if self.backend.beginning(revision).is_ok_and(|beginning| beginning.spec.revision == revision.spec.revision) {
             return Ok(());
         }
-        let anchor = self.anchor().await?.ok_or_else(|| self.not_formed())?;
-        let inventory = self.list(&anchor.uid, Some(&revision.spec)).await?;
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let inventory = self.list(&cluster_claim.uid, Some(&revision.spec)).await?;
         let mut asked = revision.spec.groups.values().filter(|group| group.count > 0);
-        if asked.all(|group| inventory.machines.iter().any(|machine| machine.marks.address.group() == group.name)) {
+        if asked.all(|group| inventory.machines.iter().any(|machine| machine.ownership.address.group() == group.name)) {
             return Ok(());
         }
         let why = format!(
@@ -70,15 +70,15 @@ impl Operator {
     async fn follow_what_is_told(
         &self,
         spec: &Spec,
-        patience: Duration,
+        time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         let total = targets_of(spec);
         let mut lost = Lost::default();
         loop {
-            let anchor = self.anchor().await?.ok_or_else(|| self.not_formed())?;
-            let waits = match self.list(&anchor.uid, Some(spec)).await {
+            let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+            let waits = match self.list(&cluster_claim.uid, Some(spec)).await {
                 Ok(inventory) => match lacks(spec, &inventory) {
                     Ok(lacks) if lacks.is_empty() => {
                         progress.waiting(total, total, "done");
@@ -106,11 +106,11 @@ impl Operator {
                 }
             };
             if Instant::now() >= deadline {
-                let why = format!("the cluster is not up to date after {} s: {waits}", patience.as_secs());
+                let why = format!("the cluster is not up to date after {} s: {waits}", time_limit.as_secs());
                 return Err(OperatorError::new(codes::NOT_CONVERGED, why)
                     .with_help("the managers continue; `kitc status --via ssh://USER@MANAGER` shows the reason"));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -131,7 +131,7 @@ fn lacks(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>, A
                 inventory.machines_of(&address).filter(|machine| !machine.state.is_terminal()).collect();
             let why = match live.as_slice() {
                 [] => Some("no machine yet".to_owned()),
-                [machine] if spec.content_of(&address) != Some(&machine.marks.content) => return Err(address),
+                [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => return Err(address),
                 [machine] if machine.state != MachineState::Running => {
                     Some(format!("machine {} {}", machine.id, machine_state(machine.state)))
                 }

@@ -42,10 +42,10 @@ impl fmt::Display for AutoscaleReport {
 impl ClusterView {
     /// Returns the autoscaled groups of the committed revision.
     pub(super) fn autoscaling(&self) -> Vec<AutoscaleReport> {
-        let leader = self.leader.as_ref().and_then(|leader| self.replicas.get(leader));
+        let leader = self.leader.as_ref().and_then(|leader| self.controllers.get(leader));
         let report = |group: &GroupSpec| {
             let autoscale = group.autoscale.as_ref()?;
-            let scaling = self.head.as_ref()?.value.scaling.get(&group.name);
+            let scaling = self.cluster_state.as_ref()?.value.scaling.get(&group.name);
             Some(AutoscaleReport {
                 group: group.name.clone(),
                 count: group.count,
@@ -61,11 +61,11 @@ impl ClusterView {
     /// Checks that the visible controllers of `spec` support the autoscaling in `next`. An older one would stop all repairs.
     pub(super) fn check_autoscaling(&self, spec: &Spec, next: &ClusterState) -> Result<(), OperatorError> {
         // The controllers of simulated managers run in this program.
-        if next.scaling.is_empty() || !self.replicas_elsewhere {
+        if next.scaling.is_empty() || !self.remote_controllers {
             return Ok(());
         }
         let mut managers = spec.leader_group().into_iter().flat_map(|group| &group.members);
-        let Some(old) = managers.find(|it| self.replicas.get(*it).is_some_and(|it| it.state_format < next.format))
+        let Some(old) = managers.find(|it| self.controllers.get(*it).is_some_and(|it| it.state_format < next.format))
         else {
             return Ok(());
         };

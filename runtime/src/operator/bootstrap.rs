@@ -30,20 +30,20 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn claim(&self) -> Result<ClusterClaim, OperatorError> {
-        if let Some(anchor) = self.anchor().await? {
-            return Ok(anchor);
+        if let Some(cluster_claim) = self.cluster_claim().await? {
+            return Ok(cluster_claim);
         }
         let uid = random_uid().map_err(|error| {
             OperatorError::new(codes::STATE_UNREADABLE, format!("cannot read a random ID from the kernel: {error}"))
         })?;
-        self.asked(self.backend.provider().claim_anchor(self.backend.cluster(), uid)).await
+        self.asked(self.backend.provider().claim_cluster(self.backend.cluster(), uid)).await
     }
 
     /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted and repeated, also by several operators at once.
     ///
     /// # Errors
     /// If the provider refuses permanently, or the Swarm is not initialized within `timeout`.
-    pub async fn begin(
+    pub async fn bootstrap(
         &self,
         revision: &Revision,
         timeout: Duration,
@@ -81,7 +81,7 @@ impl Operator {
                     let mut sends = false;
                     for step in &plan.steps {
                         // A request that was sent shortly before does not block the others.
-                        sends = self.begin_step(&uid, step, &mut attempts, progress, &mut waits_for).await?;
+                        sends = self.bootstrap_step(&uid, step, &mut attempts, progress, &mut waits_for).await?;
                         if sends {
                             break;
                         }
@@ -110,7 +110,7 @@ impl Operator {
                 return Err(OperatorError::new(codes::NOT_FORMED, format!("{message}; waiting for {waits_for}"))
                     .with_help("run the same command again to continue"));
             }
-            sleep(self.backend.looks_every()).await;
+            sleep(self.backend.poll_interval()).await;
         }
     }
 
@@ -123,7 +123,7 @@ impl Operator {
     }
 
     /// Sends a step, and sets `waits_for`. Returns false if it was sent shortly before.
-    async fn begin_step(
+    async fn bootstrap_step(
         &self,
         uid: &ClusterUid,
         step: &Step,
@@ -140,7 +140,7 @@ impl Operator {
         *waits_for = format!("{}: {}", step.address, step.action.verb());
         if let Some(trouble) = trouble(&outcome) {
             waits_for.push_str(&format!(": {trouble}"));
-            sleep(self.backend.looks_every()).await;
+            sleep(self.backend.poll_interval()).await;
         }
         Ok(true)
     }

@@ -39,7 +39,7 @@ impl Operator {
     ///
     /// # Errors
     /// If no manager answers, `change` fails, or the result of the write stays unknown.
-    pub async fn change_head(
+    pub async fn change_state(
         &self,
         spec: Option<&Spec>,
         revision: Option<(&RevisionId, &[u8])>,
@@ -58,7 +58,7 @@ impl Operator {
                     continue;
                 }
             };
-            let Some(base) = reached.head.clone() else { return Err(self.not_formed()) };
+            let Some(base) = reached.cluster_state.clone() else { return Err(self.not_formed()) };
             let next = change(&base.value)?;
             let before = first.get_or_insert_with(|| base.value.clone()).clone();
             if next == base.value {
@@ -111,9 +111,9 @@ impl Operator {
             Some(spec) => candidates(Some(spec), None),
             None if self.backend.goes_through().is_some() => Vec::new(),
             None => {
-                let anchor = self.anchor().await?.ok_or_else(|| self.not_formed())?;
-                let inventory = self.list(&anchor.uid, None).await?;
-                self.candidates(&anchor.uid, None, Some(&inventory)).await
+                let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+                let inventory = self.list(&cluster_claim.uid, None).await?;
+                self.candidates(&cluster_claim.uid, None, Some(&inventory)).await
             }
         };
         match self.reach(&asked).await {
@@ -124,14 +124,14 @@ impl Operator {
     }
 
     async fn put(&self, reached: &super::Reached, revision: &RevisionId, bytes: &[u8]) -> Result<(), OperatorError> {
-        let patience = self.patience();
+        let time_limit = self.time_limit();
         // The ID is the hash of the configuration. The origin of its values is not part of the hash, and may differ in the stored revision.
-        if let Ok(Ok(kept)) = timeout(patience, reached.store().revision(revision)).await
+        if let Ok(Ok(kept)) = timeout(time_limit, reached.store().revision(revision)).await
             && spec_of(&kept, revision).is_ok()
         {
             return Ok(());
         }
-        match timeout(patience, reached.store().put_revision(revision, bytes)).await {
+        match timeout(time_limit, reached.store().put_revision(revision, bytes)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(error @ StoreError::TooLarge { .. })) => {
                 Err(OperatorError::new(codes::CHANGE_REFUSED, error.to_string()))
@@ -139,16 +139,16 @@ impl Operator {
             Ok(Err(error)) => Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string())),
             Err(_) => Err(OperatorError::new(
                 codes::NO_MANAGER_ANSWERS,
-                format!("the Swarm did not answer within {} s", patience.as_secs()),
+                format!("the Swarm did not answer within {} s", time_limit.as_secs()),
             )),
         }
     }
 
-    async fn write(&self, reached: &super::Reached, base: StateVersion, head: &ClusterState) -> CommitResult {
-        let patience = self.patience();
-        timeout(patience, reached.store().update_head(base, head))
+    async fn write(&self, reached: &super::Reached, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
+        let time_limit = self.time_limit();
+        timeout(time_limit, reached.store().update_state(base, cluster_state))
             .await
-            .unwrap_or_else(|_| CommitResult::Unknown(format!("no answer within {} s", patience.as_secs())))
+            .unwrap_or_else(|_| CommitResult::Unknown(format!("no answer within {} s", time_limit.as_secs())))
     }
 
     /// Error of a command that needs a cluster with an initialized Swarm.

@@ -42,16 +42,16 @@ pub(super) fn changes(
     spec: &Spec,
     committed: Option<&Spec>,
     inventory: &Inventory,
-    head: Option<&ClusterState>,
+    cluster_state: Option<&ClusterState>,
 ) -> Vec<PlannedChange> {
     let mut live: BTreeMap<&Address, Vec<&Machine>> = BTreeMap::new();
     let mut gone: BTreeMap<&Address, &Machine> = BTreeMap::new();
     for machine in &inventory.machines {
-        let address = &machine.marks.address;
+        let address = &machine.ownership.address;
         match machine.state {
             MachineState::Terminated => {
                 let newest = gone.entry(address).or_insert(machine);
-                if machine.marks.generation > newest.marks.generation {
+                if machine.ownership.generation > newest.ownership.generation {
                     *newest = machine;
                 }
             }
@@ -60,12 +60,14 @@ pub(super) fn changes(
         }
     }
     let terminating: BTreeSet<&Address> =
-        gone.values().filter(|one| one.state == MachineState::ShuttingDown).map(|one| &one.marks.address).collect();
+        gone.values().filter(|one| one.state == MachineState::ShuttingDown).map(|one| &one.ownership.address).collect();
     let volume = |address: &Address| inventory.volume_of(address).map(|volume| volume.id.as_str());
     let mut changes = Vec::new();
     let mut add = |address: &Address, change, why: String| {
         // Operations of another revision are not those of `spec`.
-        let intent = head.filter(|head| head.revision == spec.revision).and_then(|head| head.intent(address));
+        let intent = cluster_state
+            .filter(|cluster_state| cluster_state.revision == spec.revision)
+            .and_then(|cluster_state| cluster_state.intent(address));
         let under_way = intent.is_some() || change == ChangeKind::Delete && terminating.contains(address);
         changes.push(PlannedChange { address: address.clone(), change, why, under_way });
     };
@@ -103,8 +105,8 @@ pub(super) fn changes(
         let node_changes = before.map(|before| node_changes(before, group)).unwrap_or_default();
         for address in &addresses_of(group) {
             let member = spec.members.get(address);
-            let has_left = head
-                .and_then(|head| head.services.get(&group.name))
+            let has_left = cluster_state
+                .and_then(|cluster_state| cluster_state.services.get(&group.name))
                 .is_some_and(|members| address.within_group().is_some_and(|id| !members.contains_key(id)));
             // A member that joins a service again gets the data of the others.
             let fate = if has_left { "retires" } else { "keeps" };
@@ -122,7 +124,7 @@ pub(super) fn changes(
             let of_another = ips.find(|ip| Some(*ip) != own && pinned.contains(ip));
             let is_outdated = |machine: &&Machine| match inventory.is_unreachable(&machine.id) {
                 true => committed.is_some_and(|committed| committed.content_of(address) != spec.content_of(address)),
-                false => Some(&machine.marks.content) != spec.content_of(address),
+                false => Some(&machine.ownership.content) != spec.content_of(address),
             };
             if machines.iter().any(is_outdated) {
                 let differs = machine_changes(committed, spec, address);

@@ -69,19 +69,22 @@ impl Operator {
         let committed = self.spec_at(&reached, base).await?;
         let provider = self.backend.provider();
         let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
-        let commits =
-            |head: &ClusterState| kit_planner::commit_revision(head, base, &committed, &new.spec, &can_change);
-        if reached.head.as_ref().is_some_and(|head| commits(&head.value).is_ok()) {
+        let commits = |cluster_state: &ClusterState| {
+            kit_planner::commit_revision(cluster_state, base, &committed, &new.spec, &can_change)
+        };
+        if reached.cluster_state.as_ref().is_some_and(|cluster_state| commits(&cluster_state.value).is_ok()) {
             self.prepare_hosts(&new.spec, progress).await?;
             self.update_resources(&committed, &new.spec.at_maximum(), progress).await?;
         }
         let commit = Commit { by: author(), at_wall_ms: self.backend.clock_now().wall_ms };
-        self.change_head(Some(&committed), Some((&new.spec.revision, &new.bytes)), &|head| {
-            match commits(head) {
+        self.change_state(Some(&committed), Some((&new.spec.revision, &new.bytes)), &|cluster_state| {
+            match commits(cluster_state) {
                 Ok(next) => Ok(next.signed(commit.clone())),
                 // Committed before, possibly by an earlier attempt whose answer was lost.
-                Err(ChangeRefused::NothingChanged) => Ok(head.clone()),
-                Err(ChangeRefused::BaseMoved { .. }) if head.revision == new.spec.revision => Ok(head.clone()),
+                Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
+                Err(ChangeRefused::BaseMoved { .. }) if cluster_state.revision == new.spec.revision => {
+                    Ok(cluster_state.clone())
+                }
                 Err(refusal) => Err(refused(refusal)),
             }
         })
@@ -110,8 +113,8 @@ impl Operator {
         wanted: Option<&str>,
     ) -> Result<RevisionId, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let head = reached.head.ok_or_else(|| self.not_formed())?.value;
-        kit_planner::rollback_target(&head, wanted).map_err(refused)
+        let cluster_state = reached.cluster_state.ok_or_else(|| self.not_formed())?.value;
+        kit_planner::rollback_target(&cluster_state, wanted).map_err(refused)
     }
 
     /// Returns a stored revision. A rollback commits it again.
@@ -131,7 +134,7 @@ impl Operator {
     /// If no manager answers, nothing was committed yet, or it cannot be read.
     pub async fn committed_graph(&self) -> Result<(RevisionId, Graph), OperatorError> {
         let reached = self.reach_for(None).await?;
-        let revision = reached.head.as_ref().ok_or_else(|| self.not_formed())?.value.revision.clone();
+        let revision = reached.cluster_state.as_ref().ok_or_else(|| self.not_formed())?.value.revision.clone();
         let bytes = self.revision_at(&reached, &revision).await?;
         let graph = Graph::from_bytes(&bytes).map_err(|error| unreadable(&revision, &error.to_string()))?;
         Ok((revision, graph))
@@ -142,8 +145,8 @@ impl Operator {
         if let Ok(committed) = self.committed_graph().await {
             return Some(committed);
         }
-        let (head, bytes) = self.cached_revision(&self.anchor().await.ok()??.uid).await?;
-        Some((head.value.revision, Graph::from_bytes(&bytes).ok()?))
+        let (cluster_state, bytes) = self.cached_revision(&self.cluster_claim().await.ok()??.uid).await?;
+        Some((cluster_state.value.revision, Graph::from_bytes(&bytes).ok()?))
     }
 
     /// Pauses all changes and repairs. The operator's name is added to the reason.
@@ -156,7 +159,7 @@ impl Operator {
         let room = kit_planner::MAX_PAUSE_REASON_CHARS.saturating_sub(by.chars().count() + " ()".len());
         let cut = |why: &str| why.chars().take(room).collect::<String>();
         let why = why.map_or_else(|| format!("no reason given ({by})"), |why| format!("{} ({by})", cut(why)));
-        self.change_head(spec, None, &|head| kit_planner::pause(head, &why).map_err(refused)).await
+        self.change_state(spec, None, &|cluster_state| kit_planner::pause(cluster_state, &why).map_err(refused)).await
     }
 
     /// Continues after a pause or failures.
@@ -165,9 +168,12 @@ impl Operator {
     /// If no manager answers, an address does not exist, or the cluster is being destroyed.
     pub async fn resume(&self, spec: Option<&Spec>, what: &Resume) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let head = reached.head.clone().ok_or_else(|| self.not_formed())?.value;
-        let committed = self.spec_at(&reached, &head.revision).await?;
-        self.change_head(spec, None, &|head| kit_planner::resume(head, &committed, what).map_err(refused)).await
+        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let committed = self.spec_at(&reached, &cluster_state.revision).await?;
+        self.change_state(spec, None, &|cluster_state| {
+            kit_planner::resume(cluster_state, &committed, what).map_err(refused)
+        })
+        .await
     }
 
     /// Orders a new machine for `address`, or a new volume with the data of `snapshot`. The leader carries it out.
@@ -176,10 +182,12 @@ impl Operator {
     /// If no manager answers, the member does not exist or cannot be replaced, or the cluster is being destroyed.
     pub async fn order(&self, address: &Address, snapshot: Option<&SnapshotId>) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(None).await?;
-        let head = reached.head.clone().ok_or_else(|| self.not_formed())?.value;
-        let committed = self.spec_at(&reached, &head.revision).await?;
-        self.change_head(None, None, &|head| kit_planner::order(head, &committed, address, snapshot).map_err(refused))
-            .await
+        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let committed = self.spec_at(&reached, &cluster_state.revision).await?;
+        self.change_state(None, None, &|cluster_state| {
+            kit_planner::order(cluster_state, &committed, address, snapshot).map_err(refused)
+        })
+        .await
     }
 
     /// Returns the snapshots of a member's volumes, the newest first.
@@ -195,7 +203,7 @@ impl Operator {
             Some((_, Some(volume))) if volume.snapshots.is_none() => "add `snapshots = { every = 24h }` to its volume",
             Some(_) | None => "the first one is taken after the time in `every`",
         };
-        let uid = self.anchor().await?.ok_or_else(|| self.not_formed())?.uid;
+        let uid = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?.uid;
         let snapshots = self.asked(self.backend.provider().snapshots(&uid, address)).await?;
         if snapshots.is_empty() {
             return Err(OperatorError::new(codes::CHANGE_REFUSED, format!("{address} has no snapshots: {why}")));
@@ -212,14 +220,15 @@ impl Operator {
         spec: Option<&Spec>,
         managers: &BTreeSet<MachineId>,
     ) -> Result<Changed, OperatorError> {
-        self.change_head(spec, None, &|head: &ClusterState| Ok(kit_planner::destroy(head, managers))).await
+        self.change_state(spec, None, &|cluster_state: &ClusterState| Ok(kit_planner::destroy(cluster_state, managers)))
+            .await
     }
 
     /// Returns the specification of a stored revision, with the current counts.
     pub(crate) async fn spec_at(&self, reached: &Reached, revision: &RevisionId) -> Result<Arc<Spec>, OperatorError> {
         let bytes = self.revision_at(reached, revision).await?;
         let spec = Arc::new(spec_of(&bytes, revision).map_err(|why| unreadable(revision, &why))?);
-        Ok(reached.head.as_ref().map(|head| spec.scaled(&head.value)).unwrap_or(spec))
+        Ok(reached.cluster_state.as_ref().map(|cluster_state| spec.scaled(&cluster_state.value)).unwrap_or(spec))
     }
 
     pub(super) async fn revision_at(
@@ -227,7 +236,7 @@ impl Operator {
         reached: &Reached,
         revision: &RevisionId,
     ) -> Result<Arc<[u8]>, OperatorError> {
-        match timeout(self.patience(), reached.store().revision(revision)).await {
+        match timeout(self.time_limit(), reached.store().revision(revision)).await {
             Ok(Ok(bytes)) => Ok(bytes),
             Ok(Err(error)) => Err(unreadable(revision, &error.to_string())),
             Err(_) => Err(unreadable(revision, "the Swarm did not answer in time")),

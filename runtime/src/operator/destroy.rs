@@ -13,10 +13,10 @@ use crate::codes;
 use crate::error::OperatorError;
 
 /// Timeout of a destruction. Machines may take some minutes to terminate.
-const PATIENCE: Duration = Duration::from_secs(1800);
+const TIME_LIMIT: Duration = Duration::from_secs(1800);
 
 /// Interval between checks.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Number of complete listings that prove that no manager runs.
 const LOOKS_FOR_NOBODY: u32 = 2;
@@ -57,18 +57,18 @@ impl Operator {
         spec: &Spec,
         volumes: &BTreeSet<VolumeId>,
     ) -> Result<Destruction, OperatorError> {
-        let anchor = self.anchor().await?.ok_or_else(|| self.nothing_left())?;
-        let inventory = self.list_whole(&anchor.uid, spec).await?;
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
+        let inventory = self.list_whole(&cluster_claim.uid, spec).await?;
         are_ours(volumes, &inventory)?;
         let mut planned = Destruction::default();
         for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
-            planned.machines.push((machine.marks.address.clone(), machine.id.clone()));
+            planned.machines.push((machine.ownership.address.clone(), machine.id.clone()));
         }
         planned.resources.extend(inventory.resources.iter().map(|resource| resource.address.clone()));
         planned.retired.extend(inventory.retired.iter().map(|volume| volume.id.clone()));
         for volume in inventory.all_volumes() {
             let side = if volumes.contains(&volume.id) { &mut planned.removed } else { &mut planned.kept };
-            side.push((volume.marks.address.clone(), volume.id.clone()));
+            side.push((volume.ownership.address.clone(), volume.id.clone()));
         }
         for sorted in [&mut planned.removed, &mut planned.kept] {
             sorted.sort();
@@ -80,7 +80,7 @@ impl Operator {
 
     /// Returns a complete listing. A resource that it lacks would stay without a cluster.
     async fn list_whole(&self, uid: &ClusterUid, spec: &Spec) -> Result<Inventory, OperatorError> {
-        let deadline = Instant::now() + self.patience();
+        let deadline = Instant::now() + self.time_limit();
         loop {
             let inventory = self.list(uid, Some(spec)).await?;
             if inventory.complete {
@@ -89,7 +89,7 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(not_all_is_seen(self.backend.cluster(), &inventory.unclear));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -108,20 +108,20 @@ impl Operator {
         volumes: &BTreeSet<VolumeId>,
         progress: &dyn Progress,
     ) -> Result<Destroyed, OperatorError> {
-        let anchor = self.anchor().await?.ok_or_else(|| self.nothing_left())?;
-        are_ours(volumes, &self.list_whole(&anchor.uid, spec).await?)?;
-        self.stop_healing(&anchor.uid, spec, progress).await?;
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
+        are_ours(volumes, &self.list_whole(&cluster_claim.uid, spec).await?)?;
+        self.stop_healing(&cluster_claim.uid, spec, progress).await?;
         let mut attempts = RetryTracker::default();
         // A resource that is still in use is deleted again after a pause.
         let pause = Duration::from_millis(self.backend.policy().backoff_ms);
         let mut asked: BTreeMap<Address, Instant> = BTreeMap::new();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIME_LIMIT;
         let mut ended = BTreeSet::new();
         loop {
-            let inventory = self.list(&anchor.uid, Some(spec)).await?;
+            let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
             let left = kit_planner::plan_teardown(spec, &inventory);
             for step in &left.steps {
-                if self.send(&anchor.uid, step, &mut attempts, progress).await == Some(Outcome::Done) {
+                if self.send(&cluster_claim.uid, step, &mut attempts, progress).await == Some(Outcome::Done) {
                     ended.insert(step.address.clone());
                 }
             }
@@ -131,7 +131,9 @@ impl Operator {
                 }
                 asked.insert(address.clone(), Instant::now());
                 progress.step(&format!("{address}: delete"));
-                if let Err(error) = self.asked(self.backend.provider().remove_resource(&anchor.uid, address)).await {
+                if let Err(error) =
+                    self.asked(self.backend.provider().remove_resource(&cluster_claim.uid, address)).await
+                {
                     progress.step(&format!("{address}: {error}"));
                 }
             }
@@ -146,16 +148,16 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,
-                    format!("not finished after {} min; waiting for {waits}", PATIENCE.as_secs() / 60),
+                    format!("not finished after {} min; waiting for {waits}", TIME_LIMIT.as_secs() / 60),
                 )
                 .with_help("run the same command again to continue"));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
-        let (removed, kept) = self.remove_volumes(&anchor.uid, spec, volumes, progress).await?;
+        let (removed, kept) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
         if kept.is_empty() {
             // While a volume exists, the name stays claimed: a new cluster with this name could not use the volume.
-            self.asked(self.backend.provider().release_anchor(self.backend.cluster(), &anchor.uid)).await?;
+            self.asked(self.backend.provider().release_cluster(self.backend.cluster(), &cluster_claim.uid)).await?;
         }
         Ok(Destroyed { machines: ended.len(), removed, kept })
     }
@@ -164,8 +166,8 @@ impl Operator {
     async fn stop_healing(&self, uid: &ClusterUid, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
         let mut managers = BTreeSet::new();
         // One listing may lack a manager whose controller would repair the cluster during its destruction.
-        for look in 0..LOOKS_FOR_NOBODY {
-            if look > 0 {
+        for observe in 0..LOOKS_FOR_NOBODY {
+            if observe > 0 {
                 progress.waits_for("a second check that no manager runs");
                 sleep(Duration::from_millis(self.backend.policy().absence_ms)).await;
             }
@@ -174,7 +176,7 @@ impl Operator {
             if !inventory.complete || !nobody_runs(spec, &inventory) {
                 break;
             }
-            if inventory.strong || look + 1 == LOOKS_FOR_NOBODY {
+            if inventory.strong || observe + 1 == LOOKS_FOR_NOBODY {
                 return Ok(());
             }
         }
@@ -213,14 +215,14 @@ impl Operator {
                 kept.push(volume.id.clone());
                 continue;
             }
-            progress.step(&format!("{}: delete volume {}", volume.marks.address, volume.id));
+            progress.step(&format!("{}: delete volume {}", volume.ownership.address, volume.id));
             // The volume may still be attached to the terminated machine.
-            let deadline = Instant::now() + self.patience();
+            let deadline = Instant::now() + self.time_limit();
             loop {
                 match self.asked(self.backend.provider().remove_volume(uid, &volume.id)).await {
                     Ok(()) => break,
                     Err(_) if matches!(volume.state, VolumeState::Held(_)) && Instant::now() < deadline => {
-                        sleep(LOOK_EVERY).await;
+                        sleep(POLL_INTERVAL).await;
                     }
                     Err(error) => return Err(error),
                 }

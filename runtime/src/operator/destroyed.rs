@@ -22,10 +22,10 @@ pub enum Over {
 pub(super) fn kept_volumes(
     inventory: &Inventory,
     spec: Option<&Spec>,
-    head: Option<&ClusterState>,
+    cluster_state: Option<&ClusterState>,
 ) -> Option<Vec<VolumeId>> {
     let ended = inventory.machines.iter().all(|machine| machine.state.is_terminal());
-    let committed = head.is_some_and(|head| head.destroying);
+    let committed = cluster_state.is_some_and(|cluster_state| cluster_state.destroying);
     let declared = spec.is_some_and(|spec| !spec.resources.is_empty());
     let taken = inventory.resources.is_empty() && (declared || committed);
     let over = inventory.complete && ended && taken && inventory.all_volumes().any(|volume| volume.formed);
@@ -35,13 +35,13 @@ pub(super) fn kept_volumes(
 impl Operator {
     /// Returns how the cluster with this ID ended. None if it exists, or the provider does not answer.
     pub async fn over(&self, uid: &kit_model::ClusterUid, spec: Option<&Spec>) -> Option<Over> {
-        match self.anchor().await.ok()? {
-            Some(anchor) if anchor.uid == *uid => {}
+        match self.cluster_claim().await.ok()? {
+            Some(cluster_claim) if cluster_claim.uid == *uid => {}
             _ => return Some(Over::Gone),
         }
         let inventory = self.list(uid, spec).await.ok()?;
         let cached = self.cached(uid).await;
-        let last_seen = cached.as_ref().map(|(head, _)| &head.value);
+        let last_seen = cached.as_ref().map(|(cluster_state, _)| &cluster_state.value);
         let spec = cached.as_ref().map(|(_, spec)| &**spec).or(spec);
         kept_volumes(&inventory, spec, last_seen).map(Over::Kept)
     }
@@ -53,8 +53,8 @@ impl Operator {
 
     /// Returns the error of a command that needs a running cluster, if this one was destroyed.
     pub async fn if_destroyed(&self, spec: Option<&Spec>) -> Option<OperatorError> {
-        let anchor = self.anchor().await.ok()??;
-        match self.over(&anchor.uid, spec).await? {
+        let cluster_claim = self.cluster_claim().await.ok()??;
+        match self.over(&cluster_claim.uid, spec).await? {
             Over::Gone => None,
             Over::Kept(volumes) => Some(self.destroyed(&volumes)),
         }
@@ -81,7 +81,7 @@ mod tests {
     fn left() -> Inventory {
         let volume = Volume {
             id: VolumeId::from("vol-1"),
-            marks: OwnershipTags {
+            ownership: OwnershipTags {
                 uid: ClusterUid::from("uid"),
                 address: Address::from("managers.m1"),
                 generation: Generation(0),
@@ -94,16 +94,20 @@ mod tests {
         Inventory { complete: true, volumes: vec![volume], ..Inventory::default() }
     }
 
-    fn head(destroying: bool) -> ClusterState {
+    fn cluster_state(destroying: bool) -> ClusterState {
         ClusterState { destroying, ..ClusterState::first(ClusterUid::from("uid"), RevisionId::from("sha256:1")) }
     }
 
     #[test]
     fn an_outage_is_no_destruction() {
-        assert_eq!(kept_volumes(&left(), None, Some(&head(true))), Some(vec![VolumeId::from("vol-1")]));
-        assert_eq!(kept_volumes(&left(), None, Some(&head(false))), None, "it was not destroyed");
+        assert_eq!(kept_volumes(&left(), None, Some(&cluster_state(true))), Some(vec![VolumeId::from("vol-1")]));
+        assert_eq!(kept_volumes(&left(), None, Some(&cluster_state(false))), None, "it was not destroyed");
         assert_eq!(kept_volumes(&left(), None, None), None, "the declared resources are unknown");
         let partial = Inventory { complete: false, ..left() };
-        assert_eq!(kept_volumes(&partial, None, Some(&head(true))), None, "an incomplete listing proves nothing");
+        assert_eq!(
+            kept_volumes(&partial, None, Some(&cluster_state(true))),
+            None,
+            "an incomplete listing proves nothing"
+        );
     }
 }

@@ -14,7 +14,7 @@ use crate::codes;
 use crate::error::OperatorError;
 
 impl Operator {
-    /// Sets the availability of the node of `address`. After a drain, waits up to `patience` until it has no tasks.
+    /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit` until it has no tasks.
     ///
     /// # Errors
     /// If no manager answers, the address has no node, Kit controls its availability, no other node accepts tasks, or time is over.
@@ -22,7 +22,7 @@ impl Operator {
         &self,
         address: &Address,
         availability: Availability,
-        patience: Duration,
+        time_limit: Duration,
     ) -> Result<(), OperatorError> {
         let begun = Instant::now();
         loop {
@@ -32,18 +32,18 @@ impl Operator {
             let pending = if node.availability != availability {
                 let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
                 let call = self.call(address, action);
-                let sent = timeout(self.patience(), reached.context.swarm.send(&call, &|| Ok(()))).await;
+                let sent = timeout(self.time_limit(), reached.context.swarm.send(&call, &|| Ok(()))).await;
                 sent.ok().as_ref().and_then(trouble).unwrap_or_else(|| "the change is not confirmed".to_owned())
             } else if availability == Availability::Drain && node.running_tasks > 0 {
                 format!("it gets no new tasks, but still runs {}", node.running_tasks)
             } else {
                 return Ok(());
             };
-            if begun.elapsed() >= patience {
-                let why = format!("{address} after {} s: {pending}", patience.as_secs());
+            if begun.elapsed() >= time_limit {
+                let why = format!("{address} after {} s: {pending}", time_limit.as_secs());
                 return Err(OperatorError::new(codes::NOT_CONVERGED, why).with_help("run the same command again"));
             }
-            sleep(self.backend.looks_every()).await;
+            sleep(self.backend.poll_interval()).await;
         }
     }
 
@@ -57,7 +57,7 @@ impl Operator {
         let cannot = |why: &str| OperatorError::new(codes::CHANGE_REFUSED, format!("cannot change {address}: {why}"));
         let nodes = &view.swarm.as_ref().map_err(|why| cannot(why))?.nodes;
         view.inventory.as_ref().map_err(|why| cannot(why))?;
-        let (spec, state) = view.committed().zip(view.head.as_ref()).ok_or_else(|| self.not_formed())?;
+        let (spec, state) = view.committed().zip(view.cluster_state.as_ref()).ok_or_else(|| self.not_formed())?;
         let group = spec.content_of(address).and(spec.group_of(address));
         let group = group.ok_or_else(|| refused(ChangeRefused::NoSuchAddress { address: address.clone() }))?;
         if state.value.operations.contains_key(address) {

@@ -36,13 +36,13 @@ pub(super) enum DriftKind {
 
 /// Compares a cluster with `spec`. Differences that need no action, `Stabilizing` and `Unknown`, come last.
 ///
-/// `swarm` is none while the Swarm has no leader: the state of its nodes is then unknown. `head` is none before anything is committed.
+/// `swarm` is none while the Swarm has no leader: the state of its nodes is then unknown. `cluster_state` is none before anything is committed.
 #[must_use]
 pub(super) fn drift(
     spec: &Spec,
     inventory: &Inventory,
     swarm: Option<&SwarmView>,
-    head: Option<&ClusterState>,
+    cluster_state: Option<&ClusterState>,
 ) -> Vec<Drift> {
     let seen = Seen::of(inventory, swarm);
     let mut found = Vec::new();
@@ -51,10 +51,10 @@ pub(super) fn drift(
         let list = if matches!(kind, DriftKind::Stabilizing | DriftKind::Unknown) { &mut harmless } else { &mut found };
         list.push(Drift { address: address.cloned(), kind, why });
     };
-    if let Some(head) = head.filter(|head| head.revision != spec.revision) {
-        add(None, DriftKind::Outdated, format!("revision {} is committed", head.revision.short()));
+    if let Some(cluster_state) = cluster_state.filter(|cluster_state| cluster_state.revision != spec.revision) {
+        add(None, DriftKind::Outdated, format!("revision {} is committed", cluster_state.revision.short()));
     }
-    if let Some(why) = head.and_then(|head| head.paused.as_ref()) {
+    if let Some(why) = cluster_state.and_then(|cluster_state| cluster_state.paused.as_ref()) {
         add(None, DriftKind::NotReady, format!("the cluster is paused: {why}"));
     }
     if !inventory.complete {
@@ -71,7 +71,8 @@ pub(super) fn drift(
     }
     for (address, balancer) in inventory.load_balancers.iter().filter(|(_, balancer)| balancer.error.is_none()) {
         let mut machines = seen.machines.values().flatten();
-        let is_wrong = |it: &&&Machine| spec.is_target_of(&it.marks.address, address) != balancer.is_registered(&it.id);
+        let is_wrong =
+            |it: &&&Machine| spec.is_target_of(&it.ownership.address, address) != balancer.is_registered(&it.id);
         if let Some(machine) = machines.find(is_wrong) {
             add(Some(address), DriftKind::Stabilizing, format!("its target {} is not up to date", machine.id));
         }
@@ -81,7 +82,7 @@ pub(super) fn drift(
             if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
                 let why = host_problem(inventory, address).filter(|_| kind != DriftKind::Outdated).unwrap_or(why);
                 add(Some(address), kind, why);
-            } else if head.is_some_and(|head| head.intent(address).is_some()) {
+            } else if cluster_state.is_some_and(|cluster_state| cluster_state.intent(address).is_some()) {
                 add(Some(address), DriftKind::Stabilizing, "stabilizing".to_owned());
             } else if !seen.nodes.get(address).into_iter().flatten().all(|node| has_labels_of(group, node)) {
                 add(Some(address), DriftKind::Stabilizing, "labels are outdated".to_owned());
@@ -130,10 +131,10 @@ impl<'a> Seen<'a> {
             has_no_leader: swarm.is_none(),
         };
         for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
-            seen.machines.entry(&machine.marks.address).or_default().push(machine);
+            seen.machines.entry(&machine.ownership.address).or_default().push(machine);
         }
         for volume in &inventory.volumes {
-            seen.volumes.entry(&volume.marks.address).or_default().push(volume);
+            seen.volumes.entry(&volume.ownership.address).or_default().push(volume);
         }
         for node in swarm.iter().flat_map(|swarm| &swarm.nodes) {
             if let Some(address) = &node.address {
@@ -168,13 +169,13 @@ impl<'a> Seen<'a> {
         if found.is_some() {
             return found;
         }
-        let is_current = spec.content_of(address) == Some(&machine.marks.content);
+        let is_current = spec.content_of(address) == Some(&machine.ownership.content);
         (!is_current).then(|| (DriftKind::Outdated, format!("machine {} is outdated", machine.id)))
     }
 
     fn service_drift(&self, address: &Address, machine: &Machine) -> Option<(DriftKind, String)> {
         let report = self.services.and_then(|services| services.get(address));
-        match report.filter(|report| report.generation == machine.marks.generation) {
+        match report.filter(|report| report.generation == machine.ownership.generation) {
             Some(report) => report.failure.as_ref().map(|why| (DriftKind::NotReady, format!("service: {why}"))),
             None => Some((DriftKind::Unknown, "its machine has not reported the state of its service yet".to_owned())),
         }

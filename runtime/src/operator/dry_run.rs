@@ -142,12 +142,12 @@ impl Operator {
         let inventory =
             view.inventory.as_ref().map_err(|why| OperatorError::new(crate::codes::PROVIDER_SILENT, why.clone()))?;
         if !kit_planner::is_formed(inventory) {
-            let Some(anchor) = &view.anchor else { return Ok(DryRun::of_nothing(new)) };
-            let plan = from_nothing(new, &anchor.uid, inventory);
+            let Some(cluster_claim) = &view.cluster_claim else { return Ok(DryRun::of_nothing(new)) };
+            let plan = from_nothing(new, &cluster_claim.uid, inventory);
             return Ok(shown(new, None, None, inventory, plan));
         }
-        let head = match (&view.head, &view.via) {
-            (Some(head), _) => &head.value,
+        let cluster_state = match (&view.cluster_state, &view.via) {
+            (Some(cluster_state), _) => &cluster_state.value,
             (None, Err(why)) => {
                 if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await {
                     return Err(destroyed);
@@ -160,11 +160,11 @@ impl Operator {
         };
         let swarm =
             view.swarm.as_ref().map_err(|why| OperatorError::new(crate::codes::NO_MANAGER_ANSWERS, why.clone()))?;
-        let mut plan = self.under_head(new, &view, inventory, swarm, head);
-        plan.paused.clone_from(&head.paused);
-        plan.warnings = view.warnings(&new.spec.scaled(head));
-        if head.revision != new.spec.revision {
-            plan.values = self.changed_values(&view, &head.revision, new).await;
+        let mut plan = self.under_state(new, &view, inventory, swarm, cluster_state);
+        plan.paused.clone_from(&cluster_state.paused);
+        plan.warnings = view.warnings(&new.spec.scaled(cluster_state));
+        if cluster_state.revision != new.spec.revision {
+            plan.values = self.changed_values(&view, &cluster_state.revision, new).await;
         }
         Ok(plan)
     }
@@ -177,11 +177,17 @@ impl Operator {
         if !self.is_destroyed(&new.spec).await {
             return self.dry_run(new).await;
         }
-        let anchor = self.anchor().await?.ok_or_else(|| self.not_formed())?;
-        let inventory = self.list(&anchor.uid, Some(&new.spec)).await?;
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let inventory = self.list(&cluster_claim.uid, Some(&new.spec)).await?;
         let (absent, mut attempts) = (BTreeSet::new(), RetryTracker::default());
-        let plan =
-            kit_planner::restart(&new.spec, &anchor.uid, &inventory, &absent, &mut attempts, self.backend.clock_now());
+        let plan = kit_planner::restart(
+            &new.spec,
+            &cluster_claim.uid,
+            &inventory,
+            &absent,
+            &mut attempts,
+            self.backend.clock_now(),
+        );
         let planned = DryRun { restarts: true, ..shown(new, None, None, &inventory, plan) };
         Ok(self.with_checked_machines(planned, &new.spec).await)
     }
@@ -190,20 +196,20 @@ impl Operator {
     async fn changed_values(&self, view: &ClusterView, base: &RevisionId, new: &Revision) -> Vec<ChangedValue> {
         let Ok(via) = &view.via else { return Vec::new() };
         let store = self.backend.context_of(via).store;
-        let Ok(Ok(bytes)) = timeout(self.patience(), store.revision(base)).await else { return Vec::new() };
+        let Ok(Ok(bytes)) = timeout(self.time_limit(), store.revision(base)).await else { return Vec::new() };
         match (Graph::from_bytes(&bytes), Graph::from_bytes(&new.bytes)) {
             (Ok(before), Ok(after)) => changed_values(&before, &after),
             _ => Vec::new(),
         }
     }
 
-    fn under_head(
+    fn under_state(
         &self,
         new: &Revision,
         view: &ClusterView,
         inventory: &Inventory,
         swarm: &SwarmView,
-        head: &ClusterState,
+        cluster_state: &ClusterState,
     ) -> DryRun {
         let mut specs: Specs = view.specs.clone();
         specs.insert(Arc::clone(&new.spec));
@@ -212,22 +218,34 @@ impl Operator {
         let scaled = |state: &ClusterState| Revision { spec: new.spec.scaled(state), ..new.clone() };
         let next = match view.committed() {
             Some(committed) => {
-                let next = match kit_planner::commit_revision(head, &head.revision, committed, &new.spec, &can_change) {
+                let next = match kit_planner::commit_revision(
+                    cluster_state,
+                    &cluster_state.revision,
+                    committed,
+                    &new.spec,
+                    &can_change,
+                ) {
                     Ok(next) => view.check_autoscaling(committed, &next).map(|()| next),
-                    Err(ChangeRefused::NothingChanged) => Ok(head.clone()),
+                    Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
                     Err(refusal) => Err(refused(refusal)),
                 };
                 match next {
                     // The plan shows the steps after `kitc resume`, and the pause separately.
                     Ok(next) => ClusterState { paused: None, ..next },
                     Err(error) => {
-                        let mut shown = shown(&scaled(head), Some(head), Some(committed), inventory, Plan::default());
+                        let mut shown = shown(
+                            &scaled(cluster_state),
+                            Some(cluster_state),
+                            Some(committed),
+                            inventory,
+                            Plan::default(),
+                        );
                         shown.refused = Some(Refusal { code: error.code.to_owned(), why: error.message });
                         return shown;
                     }
                 }
             }
-            None => head.clone(),
+            None => cluster_state.clone(),
         };
         let new = &scaled(&next);
         let policy = self.backend.policy();
@@ -241,9 +259,9 @@ impl Operator {
             |shown| shown.memory.clone(),
         );
         let member = view.leader.clone().or_else(|| view.via.clone().ok()).unwrap_or_else(|| Address::from("operator"));
-        let me = ControllerIdentity { member, boot_id: BootId::from("operator"), uid: Some(head.uid.clone()) };
+        let me = ControllerIdentity { member, boot_id: BootId::from("operator"), uid: Some(cluster_state.uid.clone()) };
         let plan = kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
-        let mut shown = shown(new, Some(head), view.committed().map(Arc::as_ref), inventory, plan);
+        let mut shown = shown(new, Some(cluster_state), view.committed().map(Arc::as_ref), inventory, plan);
         let managers = new.spec.leader_group();
         let interrupts = |change: &PlannedChange| {
             matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)
@@ -257,20 +275,20 @@ impl Operator {
 
 fn shown(
     new: &Revision,
-    head: Option<&ClusterState>,
+    cluster_state: Option<&ClusterState>,
     committed: Option<&Spec>,
     inventory: &Inventory,
     plan: Plan,
 ) -> DryRun {
     DryRun {
         cluster: new.spec.cluster.clone(),
-        formed: head.is_some(),
+        formed: cluster_state.is_some(),
         restarts: false,
-        base: head.map(|head| head.revision.clone()),
+        base: cluster_state.map(|cluster_state| cluster_state.revision.clone()),
         revision: new.spec.revision.clone(),
         paused: None,
         values: Vec::new(),
-        changes: changes(&new.spec, committed, inventory, head),
+        changes: changes(&new.spec, committed, inventory, cluster_state),
         steps: plan
             .steps
             .iter()

@@ -53,7 +53,7 @@ impl Operator {
         for member in members {
             let directory = brought.of(member);
             for name in names {
-                let asked = timeout(self.patience(), self.backend.file_elsewhere(member, name)).await;
+                let asked = timeout(self.time_limit(), self.backend.file_elsewhere(member, name)).await;
                 match asked.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
                     // A file that cannot be written is not shown.
                     Ok(Some(bytes)) => {
@@ -72,8 +72,8 @@ impl Operator {
         if let Some(only) = self.backend.goes_through() {
             return vec![only.clone()];
         }
-        let Ok(Some(anchor)) = self.anchor().await else { return Vec::new() };
-        let Ok(inventory) = self.list(&anchor.uid, None).await else { return Vec::new() };
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Vec::new() };
+        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else { return Vec::new() };
         super::reach::candidates(None, Some(&inventory))
     }
 }

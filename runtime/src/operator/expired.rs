@@ -17,7 +17,7 @@ const HOUR_S: u64 = 3600;
 const DAY_S: u64 = 24 * HOUR_S;
 
 /// Time after which managers decide without one that runs but does not answer. Its certificate may be valid.
-const SILENT_PATIENCE: Duration = Duration::from_secs(60);
+const SILENT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Options of a recovery.
 #[derive(Debug, Default)]
@@ -74,7 +74,7 @@ impl Operator {
                 Err(why) => silent = Some(format!("{member}: {why}")),
             }
         }
-        if silent.is_some() && since.elapsed() < SILENT_PATIENCE {
+        if silent.is_some() && since.elapsed() < SILENT_TIMEOUT {
             return Ok(Electing::Unknown(silent));
         }
         let now_s = self.backend.clock_now().wall_ms / 1000;
@@ -121,7 +121,7 @@ impl Operator {
         recovery: &Recovery,
     ) -> Result<ManagerState, String> {
         let asked = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
-        let printed = timeout(self.patience(), asked).await.map_err(|_| "no answer in time".to_owned())??;
+        let printed = timeout(self.time_limit(), asked).await.map_err(|_| "no answer in time".to_owned())??;
         let state: Option<ManagerState> = serde_json::from_slice(&printed).map_err(|error| error.to_string())?;
         state.ok_or_else(|| "its volume has no Swarm state".to_owned())
     }

@@ -14,25 +14,25 @@ use crate::codes;
 use crate::error::OperatorError;
 
 /// Interval between checks. Short for a person, and few requests for the provider.
-const LOOK_EVERY: Duration = Duration::from_millis(1000);
+const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 
 impl Operator {
     /// Waits until a manager returns the cluster state: after the Swarm was initialized, and during an election.
     ///
     /// # Errors
-    /// If none does within `patience`.
-    pub async fn head(
+    /// If none does within `time_limit`.
+    pub async fn cluster_state(
         &self,
         spec: &Spec,
-        patience: Duration,
+        time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<Versioned<ClusterState>, OperatorError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         let mut lost = Lost::default();
         loop {
             let error = match self.reach_for(Some(spec)).await {
-                Ok(reached) => match reached.head {
-                    Some(head) => return Ok(head),
+                Ok(reached) => match reached.cluster_state {
+                    Some(cluster_state) => return Ok(cluster_state),
                     None => self.not_formed(),
                 },
                 Err(error) => error,
@@ -44,43 +44,50 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(error);
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 
     /// Waits until the cluster is up to date. The controllers do the work, also without this process.
     ///
     /// # Errors
-    /// If it takes longer than `patience`, or another revision is committed.
+    /// If it takes longer than `time_limit`, or another revision is committed.
     pub async fn follow(
         &self,
         spec: &Arc<Spec>,
-        patience: Duration,
+        time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<ClusterView, OperatorError> {
-        let deadline = Instant::now() + patience;
+        let deadline = Instant::now() + time_limit;
         let mut lost = Lost::default();
         loop {
-            let look = self.view(Some(spec)).await;
-            let head = look.as_ref().ok().and_then(|view| view.head.as_ref());
-            let spec = &head.map_or_else(|| Arc::clone(spec), |head| spec.scaled(&head.value));
+            let observe = self.view(Some(spec)).await;
+            let cluster_state = observe.as_ref().ok().and_then(|view| view.cluster_state.as_ref());
+            let spec =
+                &cluster_state.map_or_else(|| Arc::clone(spec), |cluster_state| spec.scaled(&cluster_state.value));
             let total = targets_of(spec);
-            let waits = match look {
+            let waits = match observe {
                 Ok(view) => match seen(spec, &view) {
                     Ok(found) if found.is_empty() => {
                         progress.waiting(total, total, "done");
                         return Ok(view);
                     }
                     Ok(found) => {
-                        if let Some(why) = view.head.as_ref().and_then(|head| self.needs_a_person(&head.value)) {
+                        if let Some(why) = view
+                            .cluster_state
+                            .as_ref()
+                            .and_then(|cluster_state| self.needs_a_person(&cluster_state.value))
+                        {
                             return Err(why);
                         }
                         let text = summary(&found);
                         progress.waiting(total.saturating_sub(missing(spec, &found)), total, &text);
-                        if let Some(head) = view.head.filter(|head| head.value.revision != spec.revision) {
+                        if let Some(cluster_state) =
+                            view.cluster_state.filter(|cluster_state| cluster_state.value.revision != spec.revision)
+                        {
                             return Err(OperatorError::new(
                                 codes::BASE_MOVED,
-                                format!("another revision was committed: {}", head.value.revision.short()),
+                                format!("another revision was committed: {}", cluster_state.value.revision.short()),
                             ));
                         }
                         text
@@ -105,30 +112,30 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,
-                    format!("the cluster is not up to date after {} s: {waits}", patience.as_secs()),
+                    format!("the cluster is not up to date after {} s: {waits}", time_limit.as_secs()),
                 )
                 .with_help("the controllers continue; `kitc status` shows the reason"));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 impl Operator {
     /// Returns an error if the cluster cannot become up to date without a person.
-    fn needs_a_person(&self, head: &ClusterState) -> Option<OperatorError> {
+    fn needs_a_person(&self, cluster_state: &ClusterState) -> Option<OperatorError> {
         let error = |message: String| OperatorError::new(codes::NOT_CONVERGED, message);
-        if head.destroying {
+        if cluster_state.destroying {
             return Some(error("the cluster is being destroyed".to_owned()));
         }
-        if let Some(why) = &head.paused {
+        if let Some(why) = &cluster_state.paused {
             return Some(
                 error(format!("the cluster is paused: {why}"))
                     .with_help("`kitc resume` continues with the committed revision"),
             );
         }
         if let Some((address, failures)) =
-            head.failures.iter().find(|(_, failures)| failures.count >= self.backend.policy().max_failures)
+            cluster_state.failures.iter().find(|(_, failures)| failures.count >= self.backend.policy().max_failures)
         {
             let message = format!(
                 "{address}: replacement failed {} times and is on hold; last error: {}",
@@ -136,7 +143,8 @@ impl Operator {
             );
             return Some(error(message).with_help(format!("`kitc resume {address}` tries again")));
         }
-        let (group, stopped) = head.stopped_updates.iter().find(|(_, stopped)| stopped.revision == head.revision)?;
+        let (group, stopped) =
+            cluster_state.stopped_updates.iter().find(|(_, stopped)| stopped.revision == cluster_state.revision)?;
         Some(
             error(format!("the update of {group} stopped because {} failed", stopped.because))
                 .with_help("`kitc rollback` restores the previous revision; `kitc resume` tries again"),
@@ -146,12 +154,12 @@ impl Operator {
 
 fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
     let inventory = view.inventory.as_ref().map_err(Clone::clone)?;
-    let head = view.head.as_ref().ok_or_else(|| {
+    let cluster_state = view.cluster_state.as_ref().ok_or_else(|| {
         let error = view.via.as_ref().err();
         error.map_or("the first manager has not initialized the Swarm yet".to_owned(), OperatorError::in_one_line)
     })?;
     let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
-    Ok(drift(spec, inventory, Some(swarm), Some(&head.value)))
+    Ok(drift(spec, inventory, Some(swarm), Some(&cluster_state.value)))
 }
 
 /// Returns the number of resources, members and slots.

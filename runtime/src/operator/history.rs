@@ -37,10 +37,10 @@ impl Operator {
     /// If no manager answers, or nothing was committed yet.
     pub async fn history(&self, spec: Option<&Spec>) -> Result<Vec<HistoryEntry>, OperatorError> {
         let reached = self.reach_for(spec).await?;
-        let head = reached.head.clone().ok_or_else(|| self.not_formed())?.value;
-        let mut entries: Vec<HistoryEntry> = Vec::with_capacity(1 + head.history.len());
+        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let mut entries: Vec<HistoryEntry> = Vec::with_capacity(1 + cluster_state.history.len());
         let mut after: Option<Graph> = None;
-        for revision in std::iter::once(&head.revision).chain(&head.history) {
+        for revision in std::iter::once(&cluster_state.revision).chain(&cluster_state.history) {
             let bytes = self.revision_at(&reached, revision).await.ok();
             let spec = bytes.as_deref().and_then(|bytes| spec_of(bytes, revision).ok());
             let graph = bytes.as_deref().and_then(|bytes| Graph::from_bytes(bytes).ok());
@@ -48,13 +48,13 @@ impl Operator {
                 entry.changed = changed_values(before, after);
             }
             after = graph;
-            let commit = head.commits.get(revision);
+            let commit = cluster_state.commits.get(revision);
             entries.push(HistoryEntry {
                 revision: revision.clone(),
-                current: *revision == head.revision,
+                current: *revision == cluster_state.revision,
                 by: commit.map(|commit| commit.by.clone()),
                 at_wall_ms: commit.map(|commit| commit.at_wall_ms),
-                good_for: head
+                good_for: cluster_state
                     .last_good
                     .iter()
                     .filter(|(_, good)| *good == revision)

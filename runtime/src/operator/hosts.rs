@@ -111,7 +111,7 @@ impl Operator {
             let deadline = Instant::now() + Duration::from_millis(self.backend.policy().host_boot_ms);
             while left.len() < needed && left.len() + restarted >= needed && Instant::now() < deadline {
                 progress.waits_for(&format!("the hosts of {needed} managers to answer; {} do", left.len()));
-                sleep(self.backend.looks_every()).await;
+                sleep(self.backend.poll_interval()).await;
                 left = answering(&self.list(uid, Some(spec)).await?);
             }
         }
@@ -141,8 +141,8 @@ impl Operator {
         self.backend.fence(&others).await.map_err(|why| OperatorError::new(codes::MANAGERS_LOST, why))?;
         self.force_new_cluster(spec, member, recovery, progress).await?;
         let begun = Instant::now();
-        while self.reach_for(Some(spec)).await.is_err() && begun.elapsed() < self.patience() {
-            sleep(self.backend.looks_every()).await;
+        while self.reach_for(Some(spec)).await.is_err() && begun.elapsed() < self.time_limit() {
+            sleep(self.backend.poll_interval()).await;
         }
         Ok(Some(others))
     }
@@ -181,7 +181,8 @@ impl Operator {
         progress: &dyn Progress,
     ) -> usize {
         let mut powered = 0;
-        let mut machines = Vec::from_iter(inventory.machines.iter().filter(|it| managers.contains(&it.marks.address)));
+        let mut machines =
+            Vec::from_iter(inventory.machines.iter().filter(|it| managers.contains(&it.ownership.address)));
         // A manager must run the power commands before it reboots.
         machines.sort_by_key(|machine| !inventory.is_unreachable(&machine.id));
         for machine in machines {
@@ -191,7 +192,7 @@ impl Operator {
                 _ => continue,
             };
             let action = Action::RebootMachine { machine: machine.id.clone() };
-            let step = Step { address: machine.marks.address.clone(), action, why: why.to_owned() };
+            let step = Step { address: machine.ownership.address.clone(), action, why: why.to_owned() };
             let outcome = self.send(uid, &step, &mut RetryTracker::default(), progress).await;
             powered += usize::from(is_powered && outcome == Some(Outcome::Done));
         }

@@ -21,8 +21,8 @@ impl Operator {
         lost: &mut Lost,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let Some(anchor) = self.anchor().await? else { return Ok(()) };
-        let inventory = self.list(&anchor.uid, Some(spec)).await?;
+        let Some(cluster_claim) = self.cluster_claim().await? else { return Ok(()) };
+        let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
         if !inventory.complete {
             return Ok(());
         }

@@ -5,7 +5,7 @@
 mod account;
 mod author;
 mod autoscale;
-mod begin;
+mod bootstrap;
 mod change;
 mod changes;
 mod commit;
@@ -41,7 +41,7 @@ use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
 use tokio::time::timeout;
 
 pub use autoscale::AutoscaleReport;
-pub use begin::{Begun, random_uid};
+pub use bootstrap::{Begun, random_uid};
 pub use change::{Change, Changed};
 pub use changes::{ChangeKind, PlannedChange};
 pub use commit::Revision;
@@ -93,7 +93,7 @@ impl Operator {
         Self { backend }
     }
 
-    pub(crate) fn patience(&self) -> Duration {
+    pub(crate) fn time_limit(&self) -> Duration {
         Duration::from_millis(self.backend.policy().call_timeout_ms)
     }
 
@@ -101,8 +101,8 @@ impl Operator {
     ///
     /// # Errors
     /// If the provider does not answer.
-    pub async fn anchor(&self) -> Result<Option<ClusterClaim>, OperatorError> {
-        self.asked(self.backend.provider().anchor(self.backend.cluster())).await
+    pub async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, OperatorError> {
+        self.asked(self.backend.provider().cluster_claim(self.backend.cluster())).await
     }
 
     /// Returns the cluster's inventory.
@@ -120,13 +120,13 @@ impl Operator {
         &self,
         question: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T, OperatorError> {
-        let patience = self.patience();
-        match timeout(patience, question).await {
+        let time_limit = self.time_limit();
+        match timeout(time_limit, question).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(error)) => Err(OperatorError::new(codes::PROVIDER_SILENT, error.to_string())),
             Err(_) => Err(OperatorError::new(
                 codes::PROVIDER_SILENT,
-                format!("the provider did not answer within {} s", patience.as_secs()),
+                format!("the provider did not answer within {} s", time_limit.as_secs()),
             )),
         }
     }

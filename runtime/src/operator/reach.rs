@@ -18,7 +18,7 @@ pub struct Reached {
     /// The Swarm leader, as it reports.
     pub leader: Option<Address>,
     /// The cluster state.
-    pub head: Option<Versioned<ClusterState>>,
+    pub cluster_state: Option<Versioned<ClusterState>>,
     /// Access to its Docker Engine and machine.
     pub context: Context,
 }
@@ -37,7 +37,7 @@ pub(crate) fn candidates(spec: Option<&Spec>, inventory: Option<&kit_model::Inve
         spec.and_then(Spec::leader_group).map(|group| group.members.clone()).unwrap_or_default();
     let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
     for machine in machines {
-        let address = &machine.marks.address;
+        let address = &machine.ownership.address;
         // Slots are workers, which do not have the cluster state.
         if !machine.state.is_terminal() && address.slot().is_none() && !found.contains(address) {
             found.push(address.clone());
@@ -80,26 +80,26 @@ impl Operator {
 
     async fn ask(&self, via: &Address) -> Result<Reached, String> {
         let context = self.backend.context_of(via);
-        let patience = self.patience();
+        let time_limit = self.time_limit();
         let answer = async {
             match context.host.state().await {
                 HostState::Running(_) => {}
                 HostState::Frozen => return Err("does not answer".to_owned()),
                 HostState::Down(why) => return Err(why),
             }
-            let leader = match context.detector.look().await {
+            let leader = match context.detector.observe().await {
                 Leadership::Leader => Some(via.clone()),
                 Leadership::Follower(leader) => leader,
                 Leadership::NoLeader(why) | Leadership::Unknown(why) => return Err(why),
             };
-            let head = context.store.head().await.map_err(|error| match error {
+            let cluster_state = context.store.cluster_state().await.map_err(|error| match error {
                 StoreError::Unavailable(why) => why,
                 other => other.to_string(),
             })?;
-            Ok((leader, head))
+            Ok((leader, cluster_state))
         };
-        let (leader, head) =
-            timeout(patience, answer).await.map_err(|_| format!("no answer within {} s", patience.as_secs()))??;
-        Ok(Reached { via: via.clone(), leader, head, context })
+        let (leader, cluster_state) =
+            timeout(time_limit, answer).await.map_err(|_| format!("no answer within {} s", time_limit.as_secs()))??;
+        Ok(Reached { via: via.clone(), leader, cluster_state, context })
     }
 }

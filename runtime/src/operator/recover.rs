@@ -16,10 +16,10 @@ use crate::codes;
 use crate::error::OperatorError;
 
 /// Timeout of a recovery: slow machines boot, and elect a leader.
-const PATIENCE: Duration = Duration::from_secs(900);
+const TIME_LIMIT: Duration = Duration::from_secs(900);
 
 /// Interval between checks.
-const LOOK_EVERY: Duration = Duration::from_millis(1000);
+const POLL_INTERVAL: Duration = Duration::from_millis(1000);
 
 /// Result of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,8 +46,8 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let anchor = self.anchor().await?.ok_or_else(|| self.not_formed())?;
-        let inventory = self.list(&anchor.uid, Some(spec)).await?;
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
         // An incomplete listing proves nothing. The loop below waits for a complete one.
         if inventory.complete && !kit_planner::is_formed(&inventory) {
             return Err(self.not_formed());
@@ -69,17 +69,18 @@ impl Operator {
                  `kitc recover --via ssh://USER@MANAGER` checks their certificates",
             ));
         }
-        let restarted = self.recover_hosts(&anchor.uid, spec, &inventory, recovery, progress).await?;
+        let restarted = self.recover_hosts(&cluster_claim.uid, spec, &inventory, recovery, progress).await?;
         let recovered = match restarted {
             Some(lost) => Recovered::StartedAgain(lost),
-            None => self.bring_back(&anchor.uid, spec, false, recovery, progress).await?,
+            None => self.bring_back(&cluster_claim.uid, spec, false, recovery, progress).await?,
         };
         if let Recovered::StartedAgain(lost) = &recovered
             && !lost.is_empty()
             && !self.backend.sees_no_swarm()
         {
             // By choosing one manager, the operator approved that the others rejoin as new nodes.
-            self.change_head(Some(spec), None, &|head| Ok(kit_planner::allow_rejoin(head, lost))).await?;
+            self.change_state(Some(spec), None, &|cluster_state| Ok(kit_planner::allow_rejoin(cluster_state, lost)))
+                .await?;
         }
         Ok(recovered)
     }
@@ -90,10 +91,11 @@ impl Operator {
     /// # Errors
     /// If the provider refuses permanently, or no manager answers in time.
     pub async fn restart(&self, spec: &Spec, progress: &dyn Progress) -> Result<Recovered, OperatorError> {
-        let anchor = self.anchor().await?.ok_or_else(|| self.not_formed())?;
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
         // The file may have other managers than the Swarm.
-        let committed = self.cached(&anchor.uid).await.map(|(_, spec)| spec);
-        self.bring_back(&anchor.uid, committed.as_deref().unwrap_or(spec), true, &Recovery::default(), progress).await
+        let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
+        self.bring_back(&cluster_claim.uid, committed.as_deref().unwrap_or(spec), true, &Recovery::default(), progress)
+            .await
     }
 
     async fn bring_back(
@@ -106,14 +108,15 @@ impl Operator {
     ) -> Result<Recovered, OperatorError> {
         let blind = self.backend.sees_no_swarm() && recovery.way.is_none();
         let mut attempts = RetryTracker::default();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIME_LIMIT;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
         let mut waits_for;
         let (mut electing, mut running_since) = (Electing::Unknown(None), None);
         loop {
             if let Ok(reached) = self.reach(&candidates(Some(spec), None)).await {
                 // The first leader commits that the destruction is over.
-                let is_over = reached.head.as_ref().is_some_and(|head| !head.value.destroying);
+                let is_over =
+                    reached.cluster_state.as_ref().is_some_and(|cluster_state| !cluster_state.value.destroying);
                 if is_over || !restarts {
                     return Ok(match electing {
                         Electing::StartedAgain(lost) => Recovered::StartedAgain(lost),
@@ -165,10 +168,10 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,
-                    format!("no manager answers after {} min; waiting for {waits_for}", PATIENCE.as_secs() / 60),
+                    format!("no manager answers after {} min; waiting for {waits_for}", TIME_LIMIT.as_secs() / 60),
                 ));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
 

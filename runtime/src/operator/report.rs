@@ -94,7 +94,8 @@ pub struct Report {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
     /// Controllers that reported their state.
-    pub replicas: Vec<ControllerReport>,
+    #[serde(rename = "replicas")]
+    pub controllers: Vec<ControllerReport>,
     /// When the state was collected, in milliseconds since 1970.
     pub observed_wall_ms: u64,
 }
@@ -224,8 +225,8 @@ impl Operator {
     }
 
     fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
-        let last_seen = view.cached.as_ref().map(|(head, _)| head);
-        let head = view.head.as_ref().or(last_seen).map(|head| &head.value);
+        let last_seen = view.cached.as_ref().map(|(cluster_state, _)| cluster_state);
+        let cluster_state = view.cluster_state.as_ref().or(last_seen).map(|cluster_state| &cluster_state.value);
         let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
         let spec = view.committed().map(AsRef::as_ref).or(cached).or(spec);
         let mut conditions = conditions_of(view);
@@ -237,12 +238,12 @@ impl Operator {
         }
         let found = spec
             .zip(view.inventory.as_ref().ok())
-            .map(|(spec, inventory)| drift(spec, inventory, view.swarm.as_ref().ok(), head));
-        let is_known = view.head.is_some() && view.swarm.is_ok();
+            .map(|(spec, inventory)| drift(spec, inventory, view.swarm.as_ref().ok(), cluster_state));
+        let is_known = view.cluster_state.is_some() && view.swarm.is_ok();
         let converged = is_known && found.as_ref().is_some_and(Vec::is_empty);
         let differences: Option<BTreeMap<Address, Drift>> =
             found.map(|found| found.into_iter().filter_map(|one| Some((one.address.clone()?, one))).collect());
-        let sights = Sights::of(view, head, &conditions, differences.as_ref());
+        let sights = Sights::of(view, cluster_state, &conditions, differences.as_ref());
         let mut members: Vec<MemberReport> = Vec::new();
         for group in spec.iter().flat_map(|spec| spec.groups.values()) {
             members.extend(addresses_of(group).into_iter().map(|address| {
@@ -254,13 +255,13 @@ impl Operator {
         let surplus: Vec<Address> = sights.addresses().filter(|address| !is_wanted(address)).cloned().collect();
         members.extend(surplus.into_iter().map(|address| sights.member(address, None, None)));
         // A cluster whose manager answers exists.
-        let destroyed =
-            view.via.is_err() && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, head).is_some());
+        let destroyed = view.via.is_err()
+            && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
         let mut report = Report {
             cluster: self.backend.cluster().to_owned(),
             health: Health::Unknown,
             converged,
-            uid: view.anchor.as_ref().map(|anchor| anchor.uid.to_string()),
+            uid: view.cluster_claim.as_ref().map(|cluster_claim| cluster_claim.uid.to_string()),
             formed: view.inventory.as_ref().is_ok_and(kit_planner::is_formed),
             leader: view.leader.clone(),
             quorum: view.swarm.as_ref().ok().and_then(|swarm| Quorum::of(swarm, view.inventory.as_ref().ok())),
@@ -269,19 +270,21 @@ impl Operator {
             unreachable: view.via.as_ref().err().map(|error| error.message.clone()),
             unreachable_causes: view.via.as_ref().err().map(|error| error.causes.clone()).unwrap_or_default(),
             controller_down: controller_down(view),
-            controllers_elsewhere: view.replicas_elsewhere,
+            controllers_elsewhere: view.remote_controllers,
             leader_moves: view.via.is_err()
                 && self.state_changed_within(LEADER_MOVES_WITHIN)
                 && spec.zip(view.inventory.as_ref().ok()).is_some_and(|(spec, inventory)| is_rolling(spec, inventory)),
             conditions_on: conditions_on(view, &members),
             needs_recovery: !destroyed && spec.is_some_and(|spec| needs_recovery(view, spec)),
-            revision: head.map(|head| head.revision.clone()),
-            commit: head.and_then(|head| head.commits.get(&head.revision)).cloned(),
-            epoch: head.map(|head| head.epoch.0),
-            holder: head.and_then(|head| head.holder.as_ref()).map(|holder| holder.member.clone()),
-            permit: head.map(|head| head.lease),
-            paused: head.and_then(|head| head.paused.clone()),
-            destroying: head.is_some_and(|head| head.destroying),
+            revision: cluster_state.map(|cluster_state| cluster_state.revision.clone()),
+            commit: cluster_state.and_then(|cluster_state| cluster_state.commits.get(&cluster_state.revision)).cloned(),
+            epoch: cluster_state.map(|cluster_state| cluster_state.epoch.0),
+            holder: cluster_state
+                .and_then(|cluster_state| cluster_state.holder.as_ref())
+                .map(|holder| holder.member.clone()),
+            permit: cluster_state.map(|cluster_state| cluster_state.lease),
+            paused: cluster_state.and_then(|cluster_state| cluster_state.paused.clone()),
+            destroying: cluster_state.is_some_and(|cluster_state| cluster_state.destroying),
             destroyed,
             volumes: view
                 .inventory
@@ -301,7 +304,7 @@ impl Operator {
                 .map(|other| format!("{} uses {}", other.what, other.ip))
                 .collect(),
             warnings: spec.map(|spec| view.warnings(spec)).unwrap_or_default(),
-            replicas: replicas_of(view),
+            controllers: controllers_of(view),
             observed_wall_ms: view.at.wall_ms,
         };
         report.health = report.health_of();
@@ -316,10 +319,10 @@ fn conditions_of(view: &ClusterView) -> Conditions {
     let reporter = view
         .leader
         .as_ref()
-        .and_then(|member| view.replicas.get(member))
-        .or_else(|| view.replicas.values().max_by_key(|replica| replica.wall_ms));
+        .and_then(|member| view.controllers.get(member))
+        .or_else(|| view.controllers.values().max_by_key(|controller| controller.wall_ms));
     let mut conditions = Conditions::new();
-    for blocked in reporter.iter().flat_map(|replica| &replica.status.blocked) {
+    for blocked in reporter.iter().flat_map(|controller| &controller.status.blocked) {
         conditions.entry(blocked.address.clone()).or_default().push(ConditionReport::from(blocked));
     }
     conditions
@@ -340,7 +343,7 @@ fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Invent
 /// Adds failed boots of hosts, and hosts that do not answer this machine, unless the leader reports them.
 fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_leader: bool) {
     for machine in &inventory.machines {
-        let address = Some(machine.marks.address.clone());
+        let address = Some(machine.ownership.address.clone());
         let reason = match inventory.problems.get(&machine.id) {
             Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why: why.clone() },
             Some(HostProblem::Unreachable { why, .. }) if !has_leader || !conditions.contains_key(&address) => {
@@ -385,13 +388,13 @@ fn resources_of(view: &ClusterView, spec: Option<&Spec>) -> Vec<ResourceReport> 
         .collect()
 }
 
-fn replicas_of(view: &ClusterView) -> Vec<ControllerReport> {
-    view.replicas
+fn controllers_of(view: &ClusterView) -> Vec<ControllerReport> {
+    view.controllers
         .values()
         .map(|shown| ControllerReport {
-            member: shown.replica.clone(),
+            member: shown.controller.clone(),
             process: shown.process,
-            runs: if view.seen_elsewhere.contains(&shown.replica) { is_up(view, shown) } else { runs(shown) },
+            runs: if view.seen_elsewhere.contains(&shown.controller) { is_up(view, shown) } else { runs(shown) },
             role: shown.status.role,
             wall_ms: shown.wall_ms,
         })
@@ -407,7 +410,7 @@ fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
     let machine = |address| inventory.machines_of(address).find(|machine| machine.state == MachineState::Running);
     let machines: Option<Vec<_>> = managers.iter().map(machine).collect();
     machines.is_some_and(|machines| {
-        machines.iter().any(|machine| spec.content_of(&machine.marks.address) != Some(&machine.marks.content))
+        machines.iter().any(|machine| spec.content_of(&machine.ownership.address) != Some(&machine.ownership.content))
     })
 }
 
@@ -420,28 +423,29 @@ fn controller_down(view: &ClusterView) -> Option<String> {
     if !view.inventory.as_ref().is_ok_and(kit_planner::is_formed) {
         return None;
     }
-    if view.replicas_elsewhere && view.leader.as_ref().is_none_or(|leader| !view.replicas.contains_key(leader)) {
+    if view.remote_controllers && view.leader.as_ref().is_none_or(|leader| !view.controllers.contains_key(leader)) {
         return None;
     }
-    let Some(last) = view.replicas.values().map(|replica| replica.wall_ms).max() else {
+    let Some(last) = view.controllers.values().map(|controller| controller.wall_ms).max() else {
         return Some("never started".to_owned());
     };
-    if !view.replicas.values().any(|replica| is_up(view, replica)) {
+    if !view.controllers.values().any(|controller| is_up(view, controller)) {
         let age = kit_model::short_duration(now_ms.saturating_sub(last));
-        let has_process = |replica: &PublishedStatus| view.seen_elsewhere.contains(&replica.replica) || runs(replica);
-        return Some(match view.replicas.values().any(has_process) {
+        let has_process =
+            |controller: &PublishedStatus| view.seen_elsewhere.contains(&controller.controller) || runs(controller);
+        return Some(match view.controllers.values().any(has_process) {
             true => format!("not responding since {age}"),
             false => format!("not running since {age}"),
         });
     }
     let leader = view.leader.as_ref()?;
-    let leads_up = view.replicas.get(leader).is_some_and(|replica| is_up(view, replica));
+    let leads_up = view.controllers.get(leader).is_some_and(|controller| is_up(view, controller));
     (!leads_up).then(|| format!("not running on {leader}, the Swarm leader"))
 }
 
 /// The leader, if only its machine has the conditions of pending members.
 fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address> {
-    let is_hidden = |leader: &&Address| view.replicas_elsewhere && !view.replicas.contains_key(*leader);
+    let is_hidden = |leader: &&Address| view.remote_controllers && !view.controllers.contains_key(*leader);
     let leader = view.leader.as_ref().filter(is_hidden)?;
     members.iter().any(|member| member.state != MemberState::Ready).then(|| leader.clone())
 }
@@ -460,7 +464,7 @@ fn needs_recovery(view: &ClusterView, spec: &Spec) -> bool {
 
 /// True if a controller reported its state recently. On this machine its process must run, too.
 fn is_up(view: &ClusterView, shown: &PublishedStatus) -> bool {
-    (view.seen_elsewhere.contains(&shown.replica) || runs(shown)) && is_recent(shown, view.at.wall_ms)
+    (view.seen_elsewhere.contains(&shown.controller) || runs(shown)) && is_recent(shown, view.at.wall_ms)
 }
 
 fn is_recent(shown: &PublishedStatus, now_ms: u64) -> bool {
@@ -533,7 +537,7 @@ struct Sights<'a> {
     ips: BTreeMap<&'a Address, String>,
     volumes: BTreeMap<&'a Address, VolumeReport>,
     nodes: BTreeMap<&'a Address, Vec<NodeReport>>,
-    head: Option<&'a ClusterState>,
+    cluster_state: Option<&'a ClusterState>,
     conditions: &'a Conditions,
     /// None if the machines are unknown.
     differences: Option<&'a BTreeMap<Address, Drift>>,
@@ -542,7 +546,7 @@ struct Sights<'a> {
 impl<'a> Sights<'a> {
     fn of(
         view: &'a ClusterView,
-        head: Option<&'a ClusterState>,
+        cluster_state: Option<&'a ClusterState>,
         conditions: &'a Conditions,
         differences: Option<&'a BTreeMap<Address, Drift>>,
     ) -> Self {
@@ -552,14 +556,14 @@ impl<'a> Sights<'a> {
             ips: BTreeMap::new(),
             volumes: BTreeMap::new(),
             nodes: BTreeMap::new(),
-            head,
+            cluster_state,
             conditions,
             differences,
         };
         if let Ok(inventory) = &view.inventory {
             let details = |id: &str| inventory.details.get(id).cloned().unwrap_or_default();
             for machine in &inventory.machines {
-                let address = &machine.marks.address;
+                let address = &machine.ownership.address;
                 if machine.state.is_terminal() {
                     sights.terminated.insert(address);
                     continue;
@@ -583,7 +587,7 @@ impl<'a> Sights<'a> {
                 };
                 let size = details(volume.id.as_str()).size;
                 let report = VolumeReport { id: volume.id.to_string(), size, held_by, formed: volume.formed };
-                sights.volumes.insert(&volume.marks.address, report);
+                sights.volumes.insert(&volume.ownership.address, report);
             }
         }
         for node in view.swarm.iter().flat_map(|swarm| &swarm.nodes) {
@@ -601,11 +605,12 @@ impl<'a> Sights<'a> {
 
     /// `role` is none for a member that the revision no longer contains.
     fn member(&self, address: Address, ip: Option<String>, role: Option<Role>) -> MemberReport {
-        let operation = self.head.and_then(|head| head.intent(&address)).map(|intent| intent.kind);
+        let operation =
+            self.cluster_state.and_then(|cluster_state| cluster_state.intent(&address)).map(|intent| intent.kind);
         let drift = self.differences.and_then(|differences| differences.get(&address));
         let state = match drift.map(|drift| drift.kind) {
             // Before the first commit, the members are not known.
-            _ if role.is_none() && self.head.is_none() => MemberState::Pending,
+            _ if role.is_none() && self.cluster_state.is_none() => MemberState::Pending,
             _ if role.is_none() => MemberState::Removing,
             _ if self.differences.is_none() => MemberState::Unknown,
             None | Some(DriftKind::Outdated | DriftKind::Stabilizing) => MemberState::Ready,
@@ -638,7 +643,10 @@ impl<'a> Sights<'a> {
             drift: drift.map(|drift| drift.why.clone()),
             operation,
             conditions: conditions.collect(),
-            failures: self.head.and_then(|head| head.failures.get(&address)).map_or(0, |failures| failures.count),
+            failures: self
+                .cluster_state
+                .and_then(|cluster_state| cluster_state.failures.get(&address))
+                .map_or(0, |failures| failures.count),
             address,
         }
     }

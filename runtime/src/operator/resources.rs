@@ -17,7 +17,7 @@ use crate::codes;
 use crate::error::OperatorError;
 
 /// Timeout for the resources of one revision. A NAT gateway takes two minutes.
-const PATIENCE: Duration = Duration::from_secs(600);
+const TIME_LIMIT: Duration = Duration::from_secs(600);
 
 impl Operator {
     /// Checks that the provider can create the new machines of a revision, such as that their image exists. Others are not checked: a change of the
@@ -67,8 +67,8 @@ impl Operator {
         if new.resources.iter().all(is_known) && new.volumes().all(is_same) && has_same_tags {
             return Ok(());
         }
-        let uid = self.anchor().await?.ok_or_else(|| self.not_formed())?.uid;
-        let deadline = Instant::now() + PATIENCE;
+        let uid = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?.uid;
+        let deadline = Instant::now() + TIME_LIMIT;
         let mut attempts = RetryTracker::default();
         let mut waits_for = String::new();
         // Requests with an effect that no listing shows.
@@ -94,11 +94,11 @@ impl Operator {
                 waits_for = format!("{}: {}", step.address, trouble(&outcome).unwrap_or_default());
             }
             if Instant::now() >= deadline {
-                let why = format!("resources are not ready after {} s: {waits_for}", PATIENCE.as_secs());
+                let why = format!("resources are not ready after {} s: {waits_for}", TIME_LIMIT.as_secs());
                 return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
                     .with_help("nothing was committed; run the same command again to continue"));
             }
-            sleep(self.backend.looks_every()).await;
+            sleep(self.backend.poll_interval()).await;
         }
     }
 }

@@ -40,9 +40,9 @@ impl Operator {
         progress.step(&format!("{}: {} ({})", step.address, step.action.verb(), step.why));
         let policy = self.backend.policy();
         let call = self.call(&step.address, step.action.clone());
-        let gate = LeaseGuard::operator();
+        let lease_guard = LeaseGuard::operator();
         let admission = || {
-            let admitted = gate.admit(&call, &policy, self.backend.clock_now());
+            let admitted = lease_guard.admit(&call, &policy, self.backend.clock_now());
             if admitted.is_ok() {
                 pass(Point::OperatorCallAdmitted, call.action.verb());
             }
@@ -51,7 +51,7 @@ impl Operator {
         let provider = self.backend.provider();
         attempts.sent(&call, now, &policy);
         let send = async {
-            timeout(self.patience(), provider.send(uid, &call, &admission))
+            timeout(self.time_limit(), provider.send(uid, &call, &admission))
                 .await
                 .unwrap_or_else(|_| Outcome::Unknown("the provider did not answer in time".to_owned()))
         };

@@ -26,7 +26,7 @@ pub struct ClusterView {
     /// Start time of the observation.
     pub at: Now,
     /// The cluster's claim on its name.
-    pub anchor: Option<ClusterClaim>,
+    pub cluster_claim: Option<ClusterClaim>,
     /// The provider's inventory.
     pub inventory: Result<Inventory, String>,
     /// The manager that answered, or why none did.
@@ -34,7 +34,7 @@ pub struct ClusterView {
     /// The Swarm leader.
     pub leader: Option<Address>,
     /// The cluster state. None if no manager answers, or there is none yet.
-    pub head: Option<Versioned<ClusterState>>,
+    pub cluster_state: Option<Versioned<ClusterState>>,
     /// The Swarm's nodes.
     pub swarm: Result<SwarmView, String>,
     /// The address pools of overlay networks, if the Swarm reports them.
@@ -44,11 +44,11 @@ pub struct ClusterView {
     /// The latest cluster state in a cache on this machine, with its specification. Only for display, while no manager answers.
     pub cached: Option<(Versioned<ClusterState>, Arc<Spec>)>,
     /// Status of the controllers.
-    pub replicas: BTreeMap<Address, PublishedStatus>,
+    pub controllers: BTreeMap<Address, PublishedStatus>,
     /// Controllers that run on other machines.
     pub seen_elsewhere: BTreeSet<Address>,
     /// True if a controller may run whose status is not visible here.
-    pub replicas_elsewhere: bool,
+    pub remote_controllers: bool,
     /// State that the lease holder keeps between reconciliations.
     pub memory: Option<PublishedState>,
 }
@@ -57,7 +57,7 @@ impl ClusterView {
     /// Returns the specification of the committed revision.
     #[must_use]
     pub fn committed(&self) -> Option<&Arc<Spec>> {
-        self.specs.get(&self.head.as_ref()?.value.revision)
+        self.specs.get(&self.cluster_state.as_ref()?.value.revision)
     }
 
     /// Returns warnings that do not depend on a change of the revision.
@@ -68,7 +68,7 @@ impl ClusterView {
 
     /// Returns a warning if operators have drained all nodes that `spec` keeps.
     fn drain_warning(&self, spec: &Spec) -> Option<String> {
-        let (nodes, operations) = (&self.swarm.as_ref().ok()?.nodes, &self.head.as_ref()?.value.operations);
+        let (nodes, operations) = (&self.swarm.as_ref().ok()?.nodes, &self.cluster_state.as_ref()?.value.operations);
         let drained = nodes.iter().filter(|node| node.availability == kit_model::Availability::Drain);
         let drained: BTreeSet<&Address> = drained.filter_map(|node| node.address.as_ref()).collect();
         let is_drained = |address: &Address| drained.contains(address) && !operations.contains_key(address);
@@ -102,24 +102,24 @@ impl Operator {
     /// If the provider does not answer.
     pub async fn view(&self, spec: Option<&Spec>) -> Result<ClusterView, OperatorError> {
         let at = self.backend.clock_now();
-        let anchor = self.anchor().await?;
-        let Some(claimed) = &anchor else {
+        let cluster_claim = self.cluster_claim().await?;
+        let Some(claimed) = &cluster_claim else {
             let why = format!("cluster {} does not exist", self.backend.cluster());
             let nobody = OperatorError::new(crate::codes::NOT_FORMED, why.clone());
             return Ok(ClusterView {
                 at,
-                anchor,
+                cluster_claim,
                 inventory: Ok(Inventory { complete: true, at, ..Inventory::default() }),
                 via: Err(nobody),
                 leader: None,
-                head: None,
+                cluster_state: None,
                 swarm: Err(why),
                 overlay_pools: Vec::new(),
                 specs: Specs::new(),
                 cached: None,
-                replicas: BTreeMap::new(),
+                controllers: BTreeMap::new(),
                 seen_elsewhere: BTreeSet::new(),
-                replicas_elsewhere: false,
+                remote_controllers: false,
                 memory: None,
             });
         };
@@ -132,38 +132,39 @@ impl Operator {
         let reached = self.reach(&asked).await;
         let mut specs = Specs::new();
         let mut swarm = Err(reached.as_ref().err().map(|error| error.in_one_line()).unwrap_or_default());
-        let (mut head, mut leader) = (None, None);
+        let (mut cluster_state, mut leader) = (None, None);
         let mut overlay_pools = Vec::new();
         if let Ok(reached) = &reached {
-            head.clone_from(&reached.head);
+            cluster_state.clone_from(&reached.cluster_state);
             leader.clone_from(&reached.leader);
-            if let Some(head) = &head {
-                for revision in head.value.revisions() {
+            if let Some(cluster_state) = &cluster_state {
+                for revision in cluster_state.value.revisions() {
                     if specs.get(revision).is_none()
-                        && let Ok(Ok(bytes)) = timeout(self.patience(), reached.store().revision(revision)).await
+                        && let Ok(Ok(bytes)) = timeout(self.time_limit(), reached.store().revision(revision)).await
                         && let Ok(spec) = spec_of(&bytes, revision)
                     {
                         specs.insert(Arc::new(spec));
                     }
                 }
-                specs = specs.scaled(&head.value);
+                specs = specs.scaled(&cluster_state.value);
             }
-            swarm = timeout(self.patience(), reached.context.swarm.nodes())
+            swarm = timeout(self.time_limit(), reached.context.swarm.nodes())
                 .await
                 .unwrap_or_else(|_| Err("the Swarm did not answer in time".to_owned()));
-            let pools = timeout(self.patience(), reached.context.swarm.overlay_pools()).await;
+            let pools = timeout(self.time_limit(), reached.context.swarm.overlay_pools()).await;
             overlay_pools = pools.ok().and_then(Result::ok).unwrap_or_default();
         }
-        let committed = head.as_ref().and_then(|head| specs.get(&head.value.revision)).map(Arc::as_ref);
+        let committed =
+            cluster_state.as_ref().and_then(|cluster_state| specs.get(&cluster_state.value.revision)).map(Arc::as_ref);
         let inventory = self.list(&claimed.uid, committed.or(spec)).await.map_err(|error| error.message);
         if let (Ok(nodes), Ok(inventory)) = (&mut swarm, &inventory) {
             *nodes = identify_nodes(nodes, inventory);
         }
-        let mut replicas = BTreeMap::new();
+        let mut controllers = BTreeMap::new();
         // All controllers that ever ran here: one of a simulated machine continues when that is gone.
         for directory in self.member_directories() {
             if let Ok(Some(shown)) = status_in(&directory) {
-                replicas.insert(shown.replica.clone(), shown);
+                controllers.insert(shown.controller.clone(), shown);
             }
         }
         let mut seen_elsewhere = BTreeSet::new();
@@ -180,36 +181,36 @@ impl Operator {
             for member in members {
                 if let Ok(Some(shown)) = status_in(&brought.of(member)) {
                     seen_elsewhere.insert(member.clone());
-                    replicas.insert(member.clone(), shown);
+                    controllers.insert(member.clone(), shown);
                 }
                 memories.extend(memory_in(&brought.of(member)).ok().flatten());
             }
         }
-        if let (Ok(swarm), Some(shown)) = (&mut swarm, leader.as_ref().and_then(|leader| replicas.get(leader))) {
+        if let (Ok(swarm), Some(shown)) = (&mut swarm, leader.as_ref().and_then(|leader| controllers.get(leader))) {
             swarm.services.clone_from(&shown.status.services);
         }
-        let cached = if head.is_none() { self.cached(&claimed.uid).await } else { None };
-        let holder = head.as_ref().and_then(|head| head.value.holder.as_ref());
+        let cached = if cluster_state.is_none() { self.cached(&claimed.uid).await } else { None };
+        let holder = cluster_state.as_ref().and_then(|cluster_state| cluster_state.value.holder.as_ref());
         let memory = holder
             .and_then(|holder| {
                 let here = || memory_in(&self.backend.member_directory(&holder.member)).ok().flatten();
-                memories.into_iter().find(|memory| memory.replica == holder.member).or_else(here)
+                memories.into_iter().find(|memory| memory.controller == holder.member).or_else(here)
             })
             .filter(|memory| Some(&memory.boot_id) == holder.map(|holder| &holder.boot_id));
         Ok(ClusterView {
             at,
-            anchor,
+            cluster_claim,
             inventory,
             via: reached.map(|reached| reached.via),
             leader,
-            head,
+            cluster_state,
             swarm,
             overlay_pools,
             specs,
             cached,
-            replicas,
+            controllers,
             seen_elsewhere,
-            replicas_elsewhere: self.backend.has_replicas_elsewhere(),
+            remote_controllers: self.backend.has_remote_controllers(),
             memory,
         })
     }
@@ -238,9 +239,9 @@ impl Operator {
 
     /// Returns the latest cluster state in the caches on this machine, with its specification.
     pub(super) async fn cached(&self, uid: &ClusterUid) -> Option<(Versioned<ClusterState>, Arc<Spec>)> {
-        let (head, bytes) = self.cached_revision(uid).await?;
-        let spec = Arc::new(spec_of(&bytes, &head.value.revision).ok()?).scaled(&head.value);
-        Some((head, spec))
+        let (cluster_state, bytes) = self.cached_revision(uid).await?;
+        let spec = Arc::new(spec_of(&bytes, &cluster_state.value.revision).ok()?).scaled(&cluster_state.value);
+        Some((cluster_state, spec))
     }
 
     /// Returns the latest cluster state in the caches of controllers and operators on this machine, with its revision.
@@ -249,15 +250,15 @@ impl Operator {
         // Opening a missing directory would create it.
         let places = members.chain([self.own_cache()]).filter(|path| path.join("head.json").exists());
         let states: Vec<StateDirectory> = places.filter_map(|path| StateDirectory::open(path).ok()).collect();
-        let head = states
+        let cluster_state = states
             .iter()
-            .filter_map(StateDirectory::cached_head)
+            .filter_map(StateDirectory::cached_state)
             // The name may have belonged to another cluster before.
-            .filter(|head| head.value.uid == *uid)
-            .max_by_key(|head| head.version)?;
+            .filter(|cluster_state| cluster_state.value.uid == *uid)
+            .max_by_key(|cluster_state| cluster_state.version)?;
         for state in &states {
-            if let Ok(bytes) = state.revisions().revision(&head.value.revision).await {
-                return Some((head, bytes));
+            if let Ok(bytes) = state.revisions().revision(&cluster_state.value.revision).await {
+                return Some((cluster_state, bytes));
             }
         }
         None
@@ -265,8 +266,8 @@ impl Operator {
 
     /// Returns the managers of the last committed revision that this machine knows.
     pub async fn committed_managers(&self) -> Vec<Address> {
-        let Ok(Some(anchor)) = self.anchor().await else { return Vec::new() };
-        let committed = self.cached(&anchor.uid).await.map(|(_, spec)| spec);
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Vec::new() };
+        let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
         committed.iter().flat_map(|spec| spec.leader_group()).flat_map(|group| group.members.clone()).collect()
     }
 
@@ -282,20 +283,20 @@ impl Operator {
     }
 
     /// Caches a cluster state, and its revision if available, for display while no manager answers. Errors are ignored.
-    pub async fn remember(&self, head: &Versioned<ClusterState>, revision: Option<&[u8]>) {
+    pub async fn remember(&self, cluster_state: &Versioned<ClusterState>, revision: Option<&[u8]>) {
         let Ok(state) = StateDirectory::open(self.own_cache()) else { return };
-        let _ = state.cache_head(head);
+        let _ = state.cache_state(cluster_state);
         if let Some(bytes) = revision {
-            let _ = state.revisions().put_revision(&head.value.revision, bytes).await;
+            let _ = state.revisions().put_revision(&cluster_state.value.revision, bytes).await;
         }
-        let named: Vec<_> = head.value.revisions().cloned().collect();
+        let named: Vec<_> = cluster_state.value.revisions().cloned().collect();
         let _ = state.revisions().prune_unnamed(&named);
     }
 
     /// Returns the state of the machine of `member`, with its boot ID.
     pub async fn machine_of(&self, member: &Address) -> HostState {
         let context = self.backend.context_of(member);
-        timeout(self.patience(), context.host.state())
+        timeout(self.time_limit(), context.host.state())
             .await
             .unwrap_or_else(|_| HostState::Down("no answer in time".to_owned()))
     }
@@ -303,7 +304,7 @@ impl Operator {
     /// Returns the leadership that the Docker Engine of `member` reports.
     pub async fn leadership_at(&self, member: &Address) -> Leadership {
         let context = self.backend.context_of(member);
-        timeout(self.patience(), context.detector.look())
+        timeout(self.time_limit(), context.detector.observe())
             .await
             .unwrap_or_else(|_| Leadership::Unknown("no answer in time".to_owned()))
     }

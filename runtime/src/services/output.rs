@@ -12,7 +12,7 @@ use tokio::time::timeout;
 const MAX_BYTES: usize = 300;
 
 /// Time for the last output of a program that has ended. Processes that it started may keep the pipe open.
-const PATIENCE: Duration = Duration::from_millis(200);
+const TIME_LIMIT: Duration = Duration::from_millis(200);
 
 /// Copies the error output of a program until all its processes have closed it.
 pub(crate) struct ErrorOutput {
@@ -49,7 +49,7 @@ impl ErrorOutput {
 
     /// Returns `why` with the last line of the output, once the program has ended.
     pub(crate) async fn explain(self, why: String) -> String {
-        let _ = timeout(PATIENCE, self.copying).await;
+        let _ = timeout(TIME_LIMIT, self.copying).await;
         let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
         let text = String::from_utf8_lossy(&tail);
         match text.lines().rfind(|line| !line.trim().is_empty()) {

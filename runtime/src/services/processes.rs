@@ -18,14 +18,14 @@ pub(super) fn mark(service: &str) -> (&'static str, String) {
 }
 
 /// Interval for checking if they have ended.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Timeout after SIGKILL. The kernel may wait for a disk.
-const KILLED_PATIENCE: Duration = Duration::from_secs(10);
+const KILLED_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Terminates the processes of `service`, kills them after `patience`, and waits until all have ended.
-pub(super) async fn end_all(service: &str, patience: Duration) -> Result<(), String> {
-    for (signal, patience) in [(Signal::TERM, patience), (Signal::KILL, KILLED_PATIENCE)] {
+/// Terminates the processes of `service`, kills them after `time_limit`, and waits until all have ended.
+pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), String> {
+    for (signal, time_limit) in [(Signal::TERM, time_limit), (Signal::KILL, KILLED_TIMEOUT)] {
         let begun = Instant::now();
         let mut asked = Vec::new();
         loop {
@@ -40,10 +40,10 @@ pub(super) async fn end_all(service: &str, patience: Duration) -> Result<(), Str
                     asked.push(process);
                 }
             }
-            if begun.elapsed() > patience {
+            if begun.elapsed() > time_limit {
                 break;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_INTERVAL).await;
         }
     }
     Err(format!("processes of {service} are still running after SIGKILL"))

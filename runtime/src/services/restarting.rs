@@ -24,7 +24,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(30);
 const RAN_WELL: Duration = Duration::from_secs(60);
 
 /// Timeout for stopping a service. Docker gives its containers 15 s.
-const END_PATIENCE: Duration = Duration::from_secs(30);
+const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Receiver of events, and the member in them.
 #[derive(Clone)]
@@ -80,7 +80,7 @@ async fn keep(name: String, command: Vec<String>, until: Until, told: Told, mut 
     let mut pause = FIRST_PAUSE;
     loop {
         let begun = Instant::now();
-        let mut ended = match processes::end_all(&name, END_PATIENCE).await.and_then(|()| spawn(&name, &command)) {
+        let mut ended = match processes::end_all(&name, END_TIMEOUT).await.and_then(|()| spawn(&name, &command)) {
             Err(why) => why,
             Ok(mut child) => {
                 let errors = child.stderr.take().map(ErrorOutput::copy);
@@ -113,7 +113,7 @@ async fn keep(name: String, command: Vec<String>, until: Until, told: Told, mut 
         }
         pause = LONGEST_PAUSE.min(pause * 2);
     }
-    if let Err(why) = processes::end_all(&name, END_PATIENCE).await {
+    if let Err(why) = processes::end_all(&name, END_TIMEOUT).await {
         told.warn("service-ended", why);
     }
 }
@@ -133,7 +133,7 @@ async fn end(mut child: Child) {
     if let Some(process) = process {
         let _ = kill_process(process, Signal::TERM);
     }
-    if timeout(END_PATIENCE, child.wait()).await.is_err() {
+    if timeout(END_TIMEOUT, child.wait()).await.is_err() {
         let _ = child.kill().await;
     }
 }

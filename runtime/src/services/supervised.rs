@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::{ENGINE, Service, Services};
 
 /// Timeout of a request. Stopping a service takes half a minute, until its processes are killed.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIME_LIMIT: Duration = Duration::from_secs(90);
 
 /// Maximum size of a line, in bytes.
 const MAX_LINE_BYTES: u64 = 64 << 10;
@@ -52,9 +52,9 @@ impl Supervised {
 
     async fn ask(&self, request: &Request) -> Result<bool, String> {
         let at = self.socket.display();
-        let answer = timeout(PATIENCE, exchange(&self.socket, request)).await;
+        let answer = timeout(TIME_LIMIT, exchange(&self.socket, request)).await;
         let answer =
-            answer.map_err(|_| format!("the service supervisor did not answer within {} s", PATIENCE.as_secs()));
+            answer.map_err(|_| format!("the service supervisor did not answer within {} s", TIME_LIMIT.as_secs()));
         match answer?.map_err(|error| format!("cannot reach the service supervisor at {at}: {error}"))? {
             Answer::Done { changed } => Ok(changed),
             Answer::Failed { why } => Err(why),

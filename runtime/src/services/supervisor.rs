@@ -23,7 +23,7 @@ use crate::event_log::EventSink;
 const BOOT: &str = "boot";
 
 /// Timeout for reading a request.
-const REQUEST_PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Configuration of the supervisor.
 pub struct Supervision {
@@ -89,8 +89,8 @@ fn listen(socket: &Path) -> std::io::Result<UnixListener> {
 }
 
 async fn answer(mut stream: UnixStream, table: Arc<Mutex<Table>>) {
-    let Ok(Ok(request)) = timeout(REQUEST_PATIENCE, read_line::<Request>(&mut stream)).await else { return };
-    let answer = table.lock().await.carry_out(request).await;
+    let Ok(Ok(request)) = timeout(REQUEST_TIMEOUT, read_line::<Request>(&mut stream)).await else { return };
+    let answer = table.lock().await.execute(request).await;
     // The client may be gone.
     let _ = write_line(&mut stream, &answer).await;
 }
@@ -103,7 +103,7 @@ struct Table {
 }
 
 impl Table {
-    async fn carry_out(&mut self, request: Request) -> Answer {
+    async fn execute(&mut self, request: Request) -> Answer {
         match request {
             Request::Start { service } => match self.commands.get(&service).cloned() {
                 Some(command) => Answer::Done { changed: self.keep(service, command).await },

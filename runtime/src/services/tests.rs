@@ -15,7 +15,7 @@ use crate::event_log::{EventRecord, EventSink};
 use kit_swarm::EngineService as _;
 
 /// Timeout of each step, including pauses between restarts.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
 struct Heard(Mutex<Vec<String>>);
@@ -26,13 +26,13 @@ impl EventSink for Heard {
     }
 }
 
-async fn until<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
+async fn until<T>(what: &str, mut observe: impl FnMut() -> Option<T>) -> T {
     let begun = Instant::now();
     loop {
-        if let Some(found) = look() {
+        if let Some(found) = observe() {
             return found;
         }
-        assert!(begun.elapsed() < PATIENCE, "no {what} within {PATIENCE:?}");
+        assert!(begun.elapsed() < TIME_LIMIT, "no {what} within {TIME_LIMIT:?}");
         sleep(Duration::from_millis(50)).await;
     }
 }
@@ -100,11 +100,11 @@ async fn services_are_supervised_and_stopped_in_order() {
     assert!(!runs(behind));
     assert_eq!(lines(&at("engine")), [first, second].map(|process| process.as_raw_nonzero().to_string()));
 
-    let replica = |file: &str| Service { name: "kit", description: "", command: script(&at(file), WAITS) };
-    assert!(services.keep(&replica("replica")).await.unwrap());
+    let controller = |file: &str| Service { name: "kit", description: "", command: script(&at(file), WAITS) };
+    assert!(services.keep(&controller("replica")).await.unwrap());
     let kept = until("controller", || last_process(&at("replica"), None)).await;
-    assert!(!services.keep(&replica("replica")).await.unwrap());
-    assert!(services.keep(&replica("another")).await.unwrap(), "a changed command restarts the service");
+    assert!(!services.keep(&controller("replica")).await.unwrap());
+    assert!(services.keep(&controller("another")).await.unwrap(), "a changed command restarts the service");
     assert_eq!(lines(&at("replica")), [kept.as_raw_nonzero().to_string(), "ended".to_owned()]);
     until("other controller", || last_process(&at("another"), None)).await;
 

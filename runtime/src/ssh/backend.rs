@@ -170,7 +170,7 @@ impl ClusterBackend for SshBackend {
         false
     }
 
-    fn has_replicas_elsewhere(&self) -> bool {
+    fn has_remote_controllers(&self) -> bool {
         true
     }
 
@@ -229,7 +229,7 @@ impl MemberHost {
 #[async_trait]
 impl RemoteManager for MemberHost {
     async fn manager(&self) -> Result<ManagerEngine, String> {
-        let claim = self.provider.anchor(&self.provider.cluster).await.map_err(|error| error.to_string())?;
+        let claim = self.provider.cluster_claim(&self.provider.cluster).await.map_err(|error| error.to_string())?;
         let uid = claim.ok_or_else(|| format!("cluster {} does not exist", self.provider.cluster))?.uid;
         let ip = self.provider.ip_of(&self.member)?;
         if !self.provider.known_list().is_some_and(|list| list.managers().contains(&ip)) {

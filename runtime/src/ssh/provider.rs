@@ -338,15 +338,15 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
             _ => ("Kit is not installed on it; run `kitc apply`".to_owned(), false),
         };
         let id = unreachable_machine(*ip);
-        let marks = tags(&list.uid, host, Generation(0), &Token::new(""), ContentHash::new(""));
+        let ownership = tags(&list.uid, host, Generation(0), &Token::new(""), ContentHash::new(""));
         let formed = is_formed && host.is_manager();
         inventory.volumes.push(Volume {
             id: volume_id(*ip),
-            marks: marks.clone(),
+            ownership: ownership.clone(),
             state: VolumeState::Unknown,
             formed,
         });
-        inventory.machines.push(Machine { id: id.clone(), marks, state: MachineState::Unknown, ip: Some(*ip) });
+        inventory.machines.push(Machine { id: id.clone(), ownership, state: MachineState::Unknown, ip: Some(*ip) });
         inventory.problems.insert(id, HostProblem::Unreachable { why, has_power: is_silent && host.power.is_some() });
     }
     inventory.machines.sort_by(|one, other| one.id.cmp(&other.id));
@@ -370,7 +370,7 @@ fn add_report(inventory: &mut Inventory, uid: &ClusterUid, (ip, host): (IpAddr, 
         let holder = record.live_machine().map(|machine| Attachment { machine: machine.id(ip), attached: true });
         inventory.volumes.push(Volume {
             id: volume_id(ip),
-            marks: tags(uid, host, volume.generation, &volume.token, ContentHash::new("")),
+            ownership: tags(uid, host, volume.generation, &volume.token, ContentHash::new("")),
             state: holder.map_or(VolumeState::Available, VolumeState::Held),
             formed: volume.formed && host.is_manager(),
         });
@@ -386,13 +386,13 @@ fn add_report(inventory: &mut Inventory, uid: &ClusterUid, (ip, host): (IpAddr, 
     inventory.problems.extend(problem.map(|problem| (id.clone(), problem)));
     let details = Details { created_wall_ms: Some(machine.created_wall_ms), ..Details::default() };
     inventory.details.insert(id.to_string(), details);
-    let marks = tags(uid, host, machine.generation, &machine.token, machine.content.clone());
-    inventory.machines.push(Machine { id, marks, state, ip: Some(ip) });
+    let ownership = tags(uid, host, machine.generation, &machine.token, machine.content.clone());
+    inventory.machines.push(Machine { id, ownership, state, ip: Some(ip) });
 }
 
 #[async_trait]
 impl Provider for SshProvider {
-    async fn anchor(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+    async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         if let Some(list) = self.known_list() {
             return Ok(Some(ClusterClaim { uid: list.uid }));
         }
@@ -408,12 +408,12 @@ impl Provider for SshProvider {
         }
     }
 
-    async fn claim_anchor(&self, _cluster: &str, _uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(&self, _cluster: &str, _uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
         // The hosts got the cluster's ID when they were prepared.
         Err(error("the hosts are not set up; run the same command again"))
     }
 
-    async fn release_anchor(&self, _cluster: &str, _uid: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(&self, _cluster: &str, _uid: &ClusterUid) -> Result<(), ProviderError> {
         self.release(&|_| ()).await.map(drop).map_err(error)
     }
 
@@ -497,7 +497,7 @@ mod tests {
     }
 
     fn states(inventory: &Inventory) -> Vec<(&str, MachineState)> {
-        inventory.machines.iter().map(|machine| (machine.marks.address.as_str(), machine.state)).collect()
+        inventory.machines.iter().map(|machine| (machine.ownership.address.as_str(), machine.state)).collect()
     }
 
     #[test]

@@ -15,10 +15,10 @@ pub const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
 /// Timeout of a short request. Docker usually answers within 20 ms. If the Swarm leader is gone, it would wait for 20 s, even if it becomes the leader
 /// itself.
-pub(crate) const LOOK_PATIENCE: Duration = Duration::from_secs(3);
+pub(crate) const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeout of all other requests: as long as a lease lasts.
-pub(crate) const CALL_PATIENCE: Duration = Duration::from_secs(10);
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout of the HTTP client. It is longer, so that it never ends a request.
 const CLIENT_TIMEOUT_S: u64 = 60;
@@ -156,7 +156,7 @@ impl Engine {
     /// Sends one request. Each has its own HTTP client, so that a new socket is found.
     pub(crate) async fn ask<T, Answer>(
         &self,
-        patience: Duration,
+        time_limit: Duration,
         question: impl FnOnce(Docker) -> Answer,
     ) -> Result<T, EngineError>
     where
@@ -165,12 +165,12 @@ impl Engine {
         let path = self.socket.to_string_lossy();
         let docker = Docker::connect_with_unix(&path, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION)
             .map_err(|error| self.no_answer(error))?;
-        match timeout(patience, question(docker)).await {
+        match timeout(time_limit, question(docker)).await {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
             Err(_) => Err(EngineError::Silent(format!(
                 "Docker at {} did not answer within {} s",
                 self.shown,
-                patience.as_secs()
+                time_limit.as_secs()
             ))),
         }
     }
@@ -338,11 +338,11 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn unreachable_engine_gives_no_answer() {
         let gone = Engine::at("/nowhere/docker.sock");
-        let error = gone.ask(LOOK_PATIENCE, async |docker| docker.version().await).await.unwrap_err();
+        let error = gone.ask(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
         assert!(matches!(&error, EngineError::Silent(why) if why.contains("/nowhere/docker.sock")), "{error:?}");
         for answer in [Reply::Incomplete, Reply::Disconnect] {
             let fake = FakeEngine::with_replies(vec![answer]);
-            let error = fake.engine.ask(LOOK_PATIENCE, async |docker| docker.version().await).await.unwrap_err();
+            let error = fake.engine.ask(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
             assert!(matches!(error, EngineError::Silent(_)), "{error:?}");
         }
     }
@@ -350,8 +350,8 @@ pub(crate) mod tests {
     #[tokio::test]
     async fn request_times_out() {
         let fake = FakeEngine::with_replies(vec![Reply::None]);
-        let patience = Duration::from_millis(50);
-        let error = fake.engine.ask(patience, async |docker| docker.version().await).await.unwrap_err();
+        let time_limit = Duration::from_millis(50);
+        let error = fake.engine.ask(time_limit, async |docker| docker.version().await).await.unwrap_err();
         assert!(matches!(&error, EngineError::Silent(why) if why.contains("did not answer within")), "{error:?}");
     }
 }

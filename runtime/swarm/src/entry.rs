@@ -10,7 +10,7 @@ use kit_graph::SecretText;
 use kit_model::{CaDigest, IpNet, NodeId, NodeRole, SwarmPin};
 use x509_parser::pem::Pem;
 
-use crate::engine::{CALL_PATIENCE, Engine, EngineError, LOOK_PATIENCE, words_of};
+use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, words_of};
 
 /// Port of the Swarm's managers.
 const SWARM_PORT: u16 = 2377;
@@ -22,7 +22,7 @@ const LISTEN: &str = "0.0.0.0:2377";
 const OVERLAY_PREFIX: u32 = 24;
 
 /// Timeout for joining. Docker returns after 20 s, and continues to try.
-const ENTRY_PATIENCE: Duration = Duration::from_secs(30);
+const ENTRY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// State of a machine in a Swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -50,7 +50,7 @@ const MAX_CA_CERTIFICATES: usize = 4;
 impl Engine {
     /// True if Docker answers.
     pub async fn answers(&self) -> bool {
-        self.ask(LOOK_PATIENCE, async |docker| docker.ping().await).await.is_ok()
+        self.ask(QUERY_TIMEOUT, async |docker| docker.ping().await).await.is_ok()
     }
 
     /// Returns the machine's state in a Swarm.
@@ -86,7 +86,7 @@ impl Engine {
             subnet_size: overlay_pool.map(|_| OVERLAY_PREFIX),
             ..SwarmInitRequest::default()
         };
-        self.ask(ENTRY_PATIENCE, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.ask(ENTRY_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
     }
 
     /// Returns the address pools of the Swarm's overlay networks.
@@ -110,7 +110,7 @@ impl Engine {
             force_new_cluster: Some(true),
             ..SwarmInitRequest::default()
         };
-        self.ask(ENTRY_PATIENCE, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.ask(ENTRY_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
     }
 
     /// Returns the Swarm's join token for a role.
@@ -149,7 +149,7 @@ impl Engine {
     async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
         let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
         let options = Some(ListNodesOptions { filters });
-        let nodes = self.ask(LOOK_PATIENCE, async |docker| docker.list_nodes(options).await).await?;
+        let nodes = self.ask(QUERY_TIMEOUT, async |docker| docker.list_nodes(options).await).await?;
         let addresses = nodes.iter().filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
         let ips: BTreeSet<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
         let voters = nodes.into_iter().filter(|node| node.manager_status.is_some());
@@ -173,11 +173,11 @@ impl Engine {
             rotate_manager_token: roles.contains(&NodeRole::Manager),
             rotate_manager_unlock_key: false,
         };
-        self.ask(CALL_PATIENCE, async |docker| docker.update_swarm(spec, options).await).await.map(drop)
+        self.ask(CALL_TIMEOUT, async |docker| docker.update_swarm(spec, options).await).await.map(drop)
     }
 
     async fn swarm(&self) -> Result<Swarm, EngineError> {
-        self.ask(LOOK_PATIENCE, async |docker| docker.inspect_swarm().await).await
+        self.ask(QUERY_TIMEOUT, async |docker| docker.inspect_swarm().await).await
     }
 
     /// Joins the Swarm of one of `managers` at the IP address `ip`.
@@ -193,7 +193,7 @@ impl Engine {
             join_token: Some(token.expose().to_owned()),
             ..SwarmJoinRequest::default()
         };
-        self.ask(ENTRY_PATIENCE, async |docker| docker.join_swarm(request).await).await
+        self.ask(ENTRY_TIMEOUT, async |docker| docker.join_swarm(request).await).await
     }
 }
 
@@ -213,7 +213,7 @@ mod tests {
         ]);
         let active = Part::Active { node: "n".into(), ip: Some([10, 0, 0, 1].into()), is_manager: true };
         for expected in [Part::None, active, Part::Pending("why".to_owned()), Part::Locked] {
-            assert_eq!(fake.engine.part(LOOK_PATIENCE).await.unwrap(), expected);
+            assert_eq!(fake.engine.part(QUERY_TIMEOUT).await.unwrap(), expected);
         }
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kit_model::{Address, ClusterUid, Generation, StoreError};
 
 use crate::engine::{Engine, EngineError};
-use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL, uid_of_head};
+use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL, uid_of_state};
 use crate::store::all_named;
 
 /// Identity of a machine, as reported by its Docker Engine.
@@ -50,7 +50,7 @@ impl Engine {
     /// If Docker does not answer, is not a manager, or the Swarm has no leader.
     pub async fn clusters(&self) -> Result<Vec<ClusterUid>, StoreError> {
         let mut found: Vec<ClusterUid> =
-            all_named(self, "kit-").await?.iter().filter_map(|config| uid_of_head(&config.name)).collect();
+            all_named(self, "kit-").await?.iter().filter_map(|config| uid_of_state(&config.name)).collect();
         found.sort_unstable();
         Ok(found)
     }

@@ -10,7 +10,7 @@ use kit_model::{ClusterUid, Leadership};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use crate::engine::{Engine, EngineError, LOOK_PATIENCE, says_no_leader, words_of};
+use crate::engine::{Engine, EngineError, QUERY_TIMEOUT, says_no_leader, words_of};
 use crate::nodes::claim_of;
 
 /// Time until the second attempt at one request. A request that began under a leader that died waits for its connection, up to 20 s; a new one
@@ -25,7 +25,7 @@ pub(crate) type OwnNode = Mutex<Option<String>>;
 /// Only `docker info` has the ID of the local node. Docker starts three processes for each such request and finishes it even if the client has gone,
 /// so slow machines could not keep up with one a second (20.10 on user-mode Linux: the Swarm lost its leader again and again). It is sent until the ID
 /// is known, and when the list no longer has it.
-pub(crate) async fn look(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> Leadership {
+pub(crate) async fn observe(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> Leadership {
     let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let own = match remembered {
         Some(own) => own,
@@ -48,7 +48,7 @@ pub(crate) async fn look(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> 
 async fn ask_own_node(engine: &Engine) -> Result<String, Leadership> {
     let info = || {
         let engine = engine.clone();
-        async move { engine.ask(LOOK_PATIENCE, async |docker| docker.info().await).await }
+        async move { engine.ask(QUERY_TIMEOUT, async |docker| docker.info().await).await }
     };
     let info = first_answer(info, 2).await.map_err(unanswered)?;
     own_node(info.swarm.unwrap_or_default())
@@ -59,7 +59,7 @@ async fn list_managers(engine: &Engine) -> Result<Vec<Node>, EngineError> {
         let engine = engine.clone();
         let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
         let options = ListNodesOptions { filters };
-        async move { engine.ask(LOOK_PATIENCE, async |docker| docker.list_nodes(Some(options)).await).await }
+        async move { engine.ask(QUERY_TIMEOUT, async |docker| docker.list_nodes(Some(options)).await).await }
     };
     // At a constant interval, so that a new leader acts within a second. The list is cheap.
     first_answer(managers, 1).await
@@ -153,7 +153,7 @@ mod tests {
     }
 
     async fn looked(answers: Vec<Reply>) -> Leadership {
-        look(&FakeEngine::with_replies(answers).engine, &"u".into(), &OwnNode::default()).await
+        observe(&FakeEngine::with_replies(answers).engine, &"u".into(), &OwnNode::default()).await
     }
 
     #[tokio::test]
@@ -161,11 +161,11 @@ mod tests {
         let other = || info(r#"{"NodeID":"two","LocalNodeState":"active","ControlAvailable":true,"Error":""}"#);
         let replies = vec![manager(), managers("one"), managers("two"), reply("[]"), other(), managers("two")];
         let (fake, known) = (FakeEngine::with_replies(replies), OwnNode::default());
-        let look = async || look(&fake.engine, &"u".into(), &known).await;
-        assert_eq!(look().await, Leadership::Leader);
-        assert_eq!(look().await, Leadership::Follower(Some("managers.m2".into())));
-        assert!(matches!(look().await, Leadership::Unknown(_)), "the Swarm no longer lists it");
-        assert_eq!(look().await, Leadership::Leader, "it has joined as another node");
+        let observe = async || observe(&fake.engine, &"u".into(), &known).await;
+        assert_eq!(observe().await, Leadership::Leader);
+        assert_eq!(observe().await, Leadership::Follower(Some("managers.m2".into())));
+        assert!(matches!(observe().await, Leadership::Unknown(_)), "the Swarm no longer lists it");
+        assert_eq!(observe().await, Leadership::Leader, "it has joined as another node");
     }
 
     #[tokio::test]
@@ -196,7 +196,7 @@ mod tests {
         let attempt = || {
             asked.fetch_add(1, Ordering::Relaxed);
             async {
-                sleep(LOOK_PATIENCE).await;
+                sleep(QUERY_TIMEOUT).await;
                 Err::<(), _>(EngineError::Silent("no answer".to_owned()))
             }
         };

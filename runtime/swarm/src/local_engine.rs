@@ -9,7 +9,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 /// Timeout for stopping or starting Docker. Containers have 10 s to end, and disks may be slow.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIME_LIMIT: Duration = Duration::from_secs(90);
 
 /// Lines of a failed command's standard error that an error shows.
 const LAST_LINES: usize = 3;
@@ -124,7 +124,7 @@ pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, String> 
     let Some((program, arguments)) = words.split_first() else { return Err("no command".to_owned()) };
     let mut child = Command::new(program);
     child.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-    match timeout(PATIENCE, child.output()).await {
+    match timeout(TIME_LIMIT, child.output()).await {
         Ok(Ok(output)) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(Ok(output)) => {
             let text = String::from_utf8_lossy(&output.stderr);
@@ -135,7 +135,7 @@ pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, String> 
             Err(format!("`{shown}` failed ({}): {last}", output.status))
         }
         Ok(Err(error)) => Err(format!("cannot run `{shown}`: {error}")),
-        Err(_) => Err(format!("`{shown}` did not finish within {} s", PATIENCE.as_secs())),
+        Err(_) => Err(format!("`{shown}` did not finish within {} s", TIME_LIMIT.as_secs())),
     }
 }
 

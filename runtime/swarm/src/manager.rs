@@ -18,7 +18,7 @@ use crate::engine::Engine;
 use crate::leadership::OwnNode;
 use crate::local_engine::EngineService;
 use crate::names::{Names, UnfitUid};
-use crate::store::{all_named, head, key, remove, revisions, secrets};
+use crate::store::{all_named, cluster_state, key, remove, revisions, secrets};
 use crate::{control, leadership, nodes};
 
 /// The Docker Engine of a manager.
@@ -109,7 +109,13 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer.
     pub async fn delete_cluster(&self) -> Result<(), String> {
-        let operations = self.head().await.ok().flatten().map(|head| head.value.operations).unwrap_or_default();
+        let operations = self
+            .cluster_state()
+            .await
+            .ok()
+            .flatten()
+            .map(|cluster_state| cluster_state.value.operations)
+            .unwrap_or_default();
         for node in self.nodes().await?.nodes {
             let operation = node.claim.as_ref().and_then(|claim| operations.get(&claim.address));
             let edit = |spec: &mut NodeSpec| {
@@ -148,8 +154,8 @@ impl ManagerEngine {
 
 #[async_trait]
 impl LeaderDetector for ManagerEngine {
-    async fn look(&self) -> Leadership {
-        leadership::look(&self.engine, &self.uid, &self.own_node).await
+    async fn observe(&self) -> Leadership {
+        leadership::observe(&self.engine, &self.uid, &self.own_node).await
     }
 }
 
@@ -189,18 +195,18 @@ impl SwarmControl for ManagerEngine {
 
 #[async_trait]
 impl SpecStore for ManagerEngine {
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        head::read(&self.engine, &self.names).await
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        cluster_state::read(&self.engine, &self.names).await
     }
 
-    async fn create_head(&self, head: &ClusterState) -> CommitResult {
+    async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
         let _writing = self.writing.lock().await;
-        head::create(&self.engine, &self.names, head).await
+        cluster_state::create(&self.engine, &self.names, cluster_state).await
     }
 
-    async fn update_head(&self, base: StateVersion, head: &ClusterState) -> CommitResult {
+    async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
         let _writing = self.writing.lock().await;
-        head::update(&self.engine, &self.names, base, head).await
+        cluster_state::update(&self.engine, &self.names, base, cluster_state).await
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {

@@ -49,7 +49,7 @@ impl Names {
         &self.prefix
     }
 
-    pub(crate) fn head(&self) -> String {
+    pub(crate) fn cluster_state(&self) -> String {
         format!("{}head", self.prefix)
     }
 
@@ -89,7 +89,7 @@ impl Names {
 }
 
 /// Returns the cluster whose state has this name. None for other configs.
-pub(crate) fn uid_of_head(name: &str) -> Option<ClusterUid> {
+pub(crate) fn uid_of_state(name: &str) -> Option<ClusterUid> {
     let uid = ClusterUid::from(name.strip_prefix("kit-")?.strip_suffix("-head")?);
     Names::of(&uid).is_ok().then_some(uid)
 }
@@ -107,7 +107,7 @@ mod tests {
     fn every_name_fits_into_a_config() {
         let names = Names::of(&"0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77".into()).unwrap();
         let revision = RevisionId::new(sha256_hex(b"x"));
-        assert_eq!(names.head(), "kit-0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77-head");
+        assert_eq!(names.cluster_state(), "kit-0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77-head");
         assert_eq!(
             names.revision(&revision),
             format!("kit-0b5e6a52-7a2e-4a9c-9d36-3f0f2a8f1c77-r-{}", &sha256_hex(b"x")[7..23])

@@ -11,14 +11,14 @@ use kit_model::{
     Reachability, SwarmView,
 };
 
-use crate::engine::{CALL_PATIENCE, Engine, EngineError};
+use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL};
 
 /// Returns all nodes with the number of their running tasks.
 pub(crate) async fn list(engine: &Engine, uid: &ClusterUid) -> Result<SwarmView, String> {
     let told = |error: EngineError| error.to_string();
     let every = None::<ListNodesOptions>;
-    let listed = engine.ask(CALL_PATIENCE, async |docker| docker.list_nodes(every).await).await.map_err(told)?;
+    let listed = engine.ask(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await).await.map_err(told)?;
     let mut nodes = listed.into_iter().map(|node| node_of(node, uid)).collect::<Result<Vec<_>, _>>()?;
     nodes.sort_unstable_by(|one, other| one.id.cmp(&other.id));
     let mut running = count(engine, &[("desired-state", vec!["running".to_owned()])]).await.map_err(told)?;
@@ -48,7 +48,7 @@ async fn count(engine: &Engine, filters: &[(&str, Vec<String>)]) -> Result<BTree
     let filters: HashMap<String, Vec<String>> =
         filters.iter().map(|(name, values)| ((*name).to_owned(), values.clone())).collect();
     let options = ListTasksOptions { filters: Some(filters) };
-    let tasks = engine.ask(CALL_PATIENCE, async |docker| docker.list_tasks(Some(options)).await).await?;
+    let tasks = engine.ask(CALL_TIMEOUT, async |docker| docker.list_tasks(Some(options)).await).await?;
     let mut counted = BTreeMap::new();
     for task in tasks {
         let state = task.status.and_then(|status| status.state);

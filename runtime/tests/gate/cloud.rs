@@ -24,7 +24,7 @@ pub(crate) struct Cloud {
 }
 
 impl Cloud {
-    fn marks(&self, address: &Address, content: &ContentHash) -> OwnershipTags {
+    fn ownership(&self, address: &Address, content: &ContentHash) -> OwnershipTags {
         let generation = Generation(0);
         let token = Token::of_generation(&self.uid, address, generation);
         OwnershipTags { uid: self.uid.clone(), address: address.clone(), generation, content: content.clone(), token }
@@ -32,21 +32,21 @@ impl Cloud {
 
     fn machine(&self, address: &Address, content: &ContentHash, ip: Option<IpAddr>) -> Machine {
         let id = MachineId::new(format!("i-{address}"));
-        Machine { id, marks: self.marks(address, content), state: MachineState::Running, ip }
+        Machine { id, ownership: self.ownership(address, content), state: MachineState::Running, ip }
     }
 }
 
 #[async_trait]
 impl Provider for Cloud {
-    async fn anchor(&self, _: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+    async fn cluster_claim(&self, _: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         Ok(Some(ClusterClaim { uid: self.uid.clone() }))
     }
 
-    async fn claim_anchor(&self, _: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    async fn claim_cluster(&self, _: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
         Ok(ClusterClaim { uid })
     }
 
-    async fn release_anchor(&self, _: &str, _: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(&self, _: &str, _: &ClusterUid) -> Result<(), ProviderError> {
         Ok(())
     }
 
@@ -55,9 +55,9 @@ impl Provider for Cloud {
         for member in self.spec.members.values() {
             let machine = self.machine(&member.address, &member.content, member.ip);
             let held = VolumeState::Held(Attachment { machine: machine.id.clone(), attached: true });
-            let marks = self.marks(&member.address, &member.content);
+            let ownership = self.ownership(&member.address, &member.content);
             let id = VolumeId::new(format!("vol-{}", member.address));
-            found.volumes.push(Volume { id, marks, state: held, formed: true });
+            found.volumes.push(Volume { id, ownership, state: held, formed: true });
             found.machines.push(machine);
         }
         let workers = &self.spec.groups["workers"];

@@ -71,10 +71,10 @@ impl Witness {
         let revision = RevisionId::new(graph.hash.as_str());
         let store = &lab.managers()[0].1;
         store.put_revision(&revision, &graph.to_canonical_bytes()).await.expect("kept");
-        let current = store.head().await.expect("readable").expect("there is a head");
+        let current = store.cluster_state().await.expect("readable").expect("there is a head");
         let mut first = ClusterState::first(uid.clone(), revision.clone());
         first.last_good = ["managers", "workers"].map(|group| (group.to_owned(), revision.clone())).into();
-        let written = store.update_head(current.version, &first).await;
+        let written = store.update_state(current.version, &first).await;
         assert!(matches!(written, CommitResult::Committed(_)), "{written:?}");
 
         let directory = tempfile::tempdir().expect("a directory");
@@ -96,7 +96,7 @@ impl Witness {
                 }
             });
             let (beside, seen) = (beside.clone(), Arc::clone(&epochs));
-            watchers.spawn(watch_head(beside, seen));
+            watchers.spawn(watch_state(beside, seen));
             children.push((member.clone(), child));
         }
         Self { children, sent, epochs, _watchers: watchers, _directory: directory }
@@ -110,8 +110,8 @@ impl Witness {
     }
 
     /// Waits until a controller other than `not` has sent a request after `since_ms`.
-    pub(crate) async fn sender_after(&self, since_ms: u64, not: Option<&Address>, patience: Duration) -> Address {
-        let until = boot_ms() + u64::try_from(patience.as_millis()).expect("a short time");
+    pub(crate) async fn sender_after(&self, since_ms: u64, not: Option<&Address>, time_limit: Duration) -> Address {
+        let until = boot_ms() + u64::try_from(time_limit.as_millis()).expect("a short time");
         while boot_ms() < until {
             let found = self
                 .sent
@@ -126,7 +126,7 @@ impl Witness {
             }
             sleep(Duration::from_millis(200)).await;
         }
-        panic!("no request within {patience:?}: {:?}", self.sent.lock().unwrap());
+        panic!("no request within {time_limit:?}: {:?}", self.sent.lock().unwrap());
     }
 
     /// Checks that each request was sent during the lease of its epoch, and none with an older epoch after one with a
@@ -168,13 +168,13 @@ impl Witness {
 }
 
 /// Records when each epoch is first seen at a manager.
-async fn watch_head(beside: ManagerEngine, seen: Arc<Mutex<BTreeMap<u64, Held>>>) {
+async fn watch_state(beside: ManagerEngine, seen: Arc<Mutex<BTreeMap<u64, Held>>>) {
     loop {
-        match beside.head().await {
-            Ok(Some(head)) => {
-                if let Some(holder) = head.value.holder {
+        match beside.cluster_state().await {
+            Ok(Some(cluster_state)) => {
+                if let Some(holder) = cluster_state.value.holder {
                     let held = Held { by: holder.member, first_seen_ms: boot_ms() };
-                    seen.lock().unwrap().entry(head.value.epoch.0).or_insert(held);
+                    seen.lock().unwrap().entry(cluster_state.value.epoch.0).or_insert(held);
                 }
             }
             Ok(None) => panic!("the head is gone"),

@@ -30,7 +30,7 @@ impl<'s> Planner<'s> {
             None if self.is_approved(&approval) => operation.generation,
             None => return Ok(true),
         };
-        if volume.marks.generation < newest {
+        if volume.ownership.generation < newest {
             self.send(&it.address, Action::RetireVolume { volume: volume.id.clone() }, "an operator replaces it")?;
             return Ok(false);
         }
@@ -83,7 +83,7 @@ impl<'s> Planner<'s> {
     fn had_data_volume(&self, it: &MemberContext<'s>, wanted: &VolumeSpec<'_>) -> bool {
         let input = self.input;
         let last_good = input.state.last_good.get(&it.group.name).and_then(|revision| input.specs.get(revision));
-        it.observed.machines.iter().any(|machine| machine.marks.content == wanted.member.content)
+        it.observed.machines.iter().any(|machine| machine.ownership.content == wanted.member.content)
             || last_good.map_or(!it.observed.nodes.is_empty(), |spec| spec.volume(&wanted.address).is_some())
     }
 
@@ -102,7 +102,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let revision = input.state.operations.get(&it.address).map_or(&input.spec.revision, |it| &it.revision);
         let member = input.specs.get(revision).and_then(|spec| spec.members.get(&it.address));
-        let member = member.filter(|member| member.content == machine.marks.content);
+        let member = member.filter(|member| member.content == machine.ownership.content);
         let Some(wanted) = member.and_then(|member| member.data_volume()) else { return Ok(false) };
         // Without it, the machine does not start Docker and is replaced.
         let Some(volume) = input.observed.member(&wanted.address).volume() else { return Ok(false) };

@@ -33,7 +33,7 @@ impl<'s> Planner<'s> {
     /// True if the machine does not match the revision or uses the IP address of another member, or an operator or the provider wants a new one.
     pub(super) fn is_outdated(&self, it: &MemberContext<'s>) -> bool {
         let wanted = it.member.map_or(&it.group.content, |member| &member.content);
-        it.observed.live().any(|machine| machine.marks.content != *wanted || self.input.uses_ip_of_another(machine))
+        it.observed.live().any(|machine| machine.ownership.content != *wanted || self.input.uses_ip_of_another(machine))
             || self.is_ordered(it)
             || self.must_rebalance(it)
     }
@@ -45,17 +45,17 @@ impl<'s> Planner<'s> {
         };
         it.group.role == Role::Worker
             && !it.has_volume()
-            && it.observed.live().any(|machine| machine.marks.generation == *generation)
+            && it.observed.live().any(|machine| machine.ownership.generation == *generation)
     }
 
     /// True if an operator wants a new machine or another volume, and the member still has the old one.
     fn is_ordered(&self, it: &MemberContext<'s>) -> bool {
         self.update.state().approvals.iter().any(|approval| match approval {
             Approval::Replace { address, after } if *address == it.address => {
-                it.observed.live().any(|machine| machine.marks.generation < *after)
+                it.observed.live().any(|machine| machine.ownership.generation < *after)
             }
             Approval::Restore { address, after, .. } if *address.owner().as_ref().unwrap_or(address) == it.address => {
-                self.input.observed.member(address).volume().is_none_or(|volume| volume.marks.generation < *after)
+                self.input.observed.member(address).volume().is_none_or(|volume| volume.ownership.generation < *after)
             }
             _ => false,
         })
@@ -336,7 +336,7 @@ pub(super) fn group_sizes<'a>(
     reconcile_state: &'a ReconcileState,
     observed: &ObservedState<'_>,
 ) -> BTreeMap<&'a str, usize> {
-    let live = inventory.machines.iter().filter(|machine| counts(machine)).map(|machine| &machine.marks.address);
+    let live = inventory.machines.iter().filter(|machine| counts(machine)).map(|machine| &machine.ownership.address);
     let requested = reconcile_state.unconfirmed().filter(|address| !observed.member(address).live().any(counts));
     let mut sizes = BTreeMap::new();
     for address in live.chain(requested) {

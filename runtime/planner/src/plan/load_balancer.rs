@@ -28,7 +28,7 @@ impl<'s> Planner<'s> {
 
     fn update_targets_of(&mut self, address: &Address, balancer: &LoadBalancer) -> StepResult {
         let input = self.input;
-        let is_wanted = |it: &Machine| input.spec.is_target_of(&it.marks.address, address) && !self.is_leaving(it);
+        let is_wanted = |it: &Machine| input.spec.is_target_of(&it.ownership.address, address) && !self.is_leaving(it);
         let select = |is_due: &dyn Fn(&Machine) -> bool| -> Vec<MachineId> {
             input.inventory.machines.iter().filter(|it| is_due(it)).take(MAX_TARGETS).map(|it| it.id.clone()).collect()
         };
@@ -36,7 +36,7 @@ impl<'s> Planner<'s> {
             !is_wanted(it) && balancer.targets.get(&it.id).is_some_and(|state| *state != TargetState::Draining)
         });
         let new = select(&|it| {
-            is_wanted(it) && !balancer.is_registered(&it.id) && input.observed.is_healthy(&it.marks.address)
+            is_wanted(it) && !balancer.is_registered(&it.id) && input.observed.is_healthy(&it.ownership.address)
         });
         let load_balancer = balancer.id.clone();
         // Deregistrations first: a load balancer with the maximum number of targets refuses new ones.
@@ -52,7 +52,7 @@ impl<'s> Planner<'s> {
 
     /// True if a machine is terminated, or will be soon.
     fn is_leaving(&self, machine: &Machine) -> bool {
-        let operation = self.update.state().operations.get(&machine.marks.address);
+        let operation = self.update.state().operations.get(&machine.ownership.address);
         matches!(machine.state, MachineState::ShuttingDown | MachineState::Terminated)
             || self.input.inventory.ending.contains(&machine.id)
             || operation.is_some_and(|it| is_former(it, machine) || it.pending_termination.contains(&machine.id))

@@ -82,7 +82,7 @@ impl<'s> Planner<'s> {
         let holder = it.observed.volume().and_then(Volume::holder).map(|holder| &holder.machine);
         let rank = |machine: &&&Machine| {
             let is_ready = it.observed.node_of(machine).is_some_and(|node| node.state == NodeState::Ready);
-            (holder == Some(&machine.id), is_ready, machine.marks.generation, machine.id.clone())
+            (holder == Some(&machine.id), is_ready, machine.ownership.generation, machine.id.clone())
         };
         let kept = live.iter().max_by_key(rank).map(|machine| &machine.id);
         let is_surplus = |machine: &&&Machine| Some(&machine.id) != kept && machine.state != MachineState::ShuttingDown;
@@ -105,7 +105,7 @@ impl<'s> Planner<'s> {
         let address = &it.address;
         let dead = it.observed.dead();
         let newest_node = it.observed.nodes.iter().filter_map(|node| node.generation).max();
-        let is_terminated = dead.is_some_and(|dead| newest_node.is_none_or(|node| node <= dead.marks.generation))
+        let is_terminated = dead.is_some_and(|dead| newest_node.is_none_or(|node| node <= dead.ownership.generation))
             && (it.group.role != Role::Plain || input.inventory.strong)
             && input.inventory.complete;
         if !is_terminated {
@@ -122,7 +122,7 @@ impl<'s> Planner<'s> {
             return self.start_creation(it, dead);
         };
         if let Some(dead) = dead
-            && dead.marks.generation >= operation.generation
+            && dead.ownership.generation >= operation.generation
             && !operation.pending_termination.contains(&dead.id)
         {
             return self.restart_creation(it, operation, &dead.id);
@@ -390,7 +390,7 @@ impl<'s> Planner<'s> {
     /// True if the new machine of a host fails to boot, and a later revision has changed it. It need not wait for its timeout.
     fn is_corrected(&self, it: &MemberContext<'s>, operation: &Operation, machine: &Machine) -> bool {
         matches!(self.input.inventory.problems.get(&machine.id), Some(HostProblem::BootFailed(_)))
-            && operation.generation == machine.marks.generation
+            && operation.generation == machine.ownership.generation
             && operation.revision != self.input.spec.revision
             && self.is_outdated(it)
             && self.stopped_update(it.group).is_none()
@@ -407,7 +407,7 @@ impl<'s> Planner<'s> {
     ) -> StepResult {
         const WHY: &str = "Docker fails at every start";
         let updated = operation.filter(|operation| {
-            operation.kind == OperationKind::Update && operation.generation == machine.marks.generation
+            operation.kind == OperationKind::Update && operation.generation == machine.ownership.generation
         });
         if let Some(operation) = updated {
             return self.count_failure(it, operation, WHY, Some(machine));
@@ -432,7 +432,7 @@ impl<'s> Planner<'s> {
         node: Option<&Node>,
     ) -> Option<Condition> {
         let is_rejoining = operation.is_some_and(|operation| {
-            operation.generation == machine.marks.generation && self.joins_as_new_node(it, operation)
+            operation.generation == machine.ownership.generation && self.joins_as_new_node(it, operation)
         });
         let had_state = it.observed.volume().is_some_and(|volume| volume.formed) && !is_rejoining;
         let (why, keeps_disk) = match self.input.reconcile_state.finding(&it.address)? {
@@ -676,7 +676,7 @@ fn service_starts(it: &MemberContext<'_>, machine: &Machine) -> Condition {
 pub(super) fn is_former(operation: &Operation, machine: &Machine) -> bool {
     operation.kind == OperationKind::Update
         && operation.pending_termination.is_empty()
-        && machine.marks.generation < operation.generation
+        && machine.ownership.generation < operation.generation
 }
 
 /// Node label with the names of the labels that come from the file. Kit removes only those; others belong to operators.

@@ -134,7 +134,7 @@ impl<'s> Planner<'s> {
         for (id, member) in &mut members {
             let address = Address::new(format!("{}.{id}", group.name));
             // The former machine of a member that joins again may still seem healthy.
-            let is_new = |machine: &Machine| machine.marks.generation >= member.since;
+            let is_new = |machine: &Machine| machine.ownership.generation >= member.since;
             if input.observed.is_healthy(&address) && input.observed.member(&address).live().all(is_new) {
                 member.stage = ServiceStage::Joined;
             }

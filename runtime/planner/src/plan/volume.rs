@@ -63,7 +63,7 @@ impl<'s> Planner<'s> {
             (None, Some(member)) => member.since,
             (None, None) => operation.generation,
         };
-        let is_former = is_replaced && volume.marks.generation < newest;
+        let is_former = is_replaced && volume.ownership.generation < newest;
         let is_new_node = is_former || self.is_approved(&Approval::Rejoin(address.clone()));
         if (is_new_node && !self.remove_nodes(it)?) || !self.free_volume(it, volume)? {
             return Ok(false);
@@ -216,7 +216,7 @@ impl<'s> Planner<'s> {
     /// For a manager, Kit must have removed the node itself, or an operator must have approved it.
     pub(super) fn joins_as_new_node(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
         let may_rejoin = self.is_approved(&Approval::Rejoin(it.address.clone()));
-        let was_used = |volume: &Volume| volume.marks.generation < operation.generation;
+        let was_used = |volume: &Volume| volume.ownership.generation < operation.generation;
         it.has_volume()
             && it.observed.nodes.is_empty()
             && match it.group.role {

@@ -185,7 +185,7 @@ impl Reconciler {
 
     /// The last cluster state, for the cache on the state volume.
     #[must_use]
-    pub fn head(&self) -> Option<&Versioned<ClusterState>> {
+    pub fn cluster_state(&self) -> Option<&Versioned<ClusterState>> {
         self.seen.as_ref().map(|seen| &seen.state)
     }
 

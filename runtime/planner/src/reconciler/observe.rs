@@ -41,7 +41,7 @@ impl Reconciler {
             self.last.swarm = Some(Arc::clone(swarm));
         }
         self.note_dead_managers();
-        if let Some(StateError::TooNew { format }) = &seen.head_unreadable {
+        if let Some(StateError::TooNew { format }) = &seen.state_unreadable {
             self.stand_down(ControllerRole::TooOld);
             self.wait(Condition::TooOld { format: *format }, out);
             return;
@@ -89,7 +89,7 @@ impl Reconciler {
 
     /// True if no other controller acted since the machine booted, as in a new cluster or after a restart of kitc.
     fn acted_alone(&self, seen: &Observation) -> bool {
-        match &seen.head {
+        match &seen.cluster_state {
             Ok(Some(state)) => state.value.holder.as_ref().is_none_or(|holder| *holder == self.me()),
             Ok(None) => true,
             Err(_) => false,
@@ -98,7 +98,7 @@ impl Reconciler {
 
     /// Stores a new version of the cluster state, and returns the former one.
     fn note_state(&mut self, seen: &Observation, now: Now) -> Option<SeenState> {
-        let Ok(Some(state)) = &seen.head else { return None };
+        let Ok(Some(state)) = &seen.cluster_state else { return None };
         if self.seen.as_ref().is_some_and(|known| known.state.version == state.version) {
             return None;
         }
@@ -122,7 +122,7 @@ impl Reconciler {
 
     /// Plans and commits the next steps, if this controller may act.
     fn reconcile(&mut self, seen: &Observation, now: Now, out: &mut Vec<Effect>) -> Result<(), Condition> {
-        let state = match &seen.head {
+        let state = match &seen.cluster_state {
             Err(StoreError::Corrupt(why)) => return Err(Condition::StoreCorrupt { why: why.clone() }),
             Err(error) => return Err(Condition::NoQuorum { why: error.to_string() }),
             Ok(None) => return self.write_first_state(seen, now, out),
@@ -133,7 +133,7 @@ impl Reconciler {
                 state
             }
         };
-        if let Some(error) = &seen.head_unreadable {
+        if let Some(error) = &seen.state_unreadable {
             return Err(Condition::RevisionUnreadable { why: error.to_string() });
         }
         if self.identity.uid.as_ref().is_some_and(|uid| *uid != state.value.uid) {
@@ -232,7 +232,7 @@ impl Reconciler {
         if !inventory.complete {
             return Err(Condition::PartialListing);
         }
-        let uid = self.identity.uid.clone().or_else(|| seen.anchor.as_ref().map(|claim| claim.uid.clone()));
+        let uid = self.identity.uid.clone().or_else(|| seen.cluster_claim.as_ref().map(|claim| claim.uid.clone()));
         let (Some(revision), Some(uid), Some(_)) =
             (self.first_revision.clone(), uid, inventory.volume_of(&self.identity.member))
         else {
@@ -240,7 +240,7 @@ impl Reconciler {
         };
         let effect = Pending { id: self.effect_id(), started_ms: now.boot_ms };
         let state = Box::new(ClusterState::first(uid, revision.clone()));
-        out.push(Effect::CreateHead { id: effect.id, head: state.clone(), revision });
+        out.push(Effect::CreateState { id: effect.id, cluster_state: state.clone(), revision });
         out.push(report(Level::Info, "forms", None, "new cluster: writing the first cluster state".to_owned()));
         self.writing = Some(Writing { effect, state, then: Then::Nothing });
         Ok(())

@@ -234,9 +234,9 @@ impl Reconciler {
             RepairStep::Send(action, why) => (action, why),
             RepairStep::Create => {
                 // The revision of the dead machine, unless the current one creates the same.
-                let is_current = dead.is_none_or(|dead| spec.content_of(address) == Some(&dead.marks.content));
+                let is_current = dead.is_none_or(|dead| spec.content_of(address) == Some(&dead.ownership.content));
                 let former = dead.filter(|_| !is_current);
-                let former = former.and_then(|dead| self.specs.with_content(address, &dead.marks.content));
+                let former = former.and_then(|dead| self.specs.with_content(address, &dead.ownership.content));
                 let spec = former.unwrap_or(spec);
                 let lost = LostMachine::of(dead, volume, spec);
                 let why = match dead {
@@ -361,5 +361,5 @@ impl Reconciler {
 /// True if a manager was created after this epoch: this controller has not read the last cluster state.
 fn is_outdated(managers: &[Address], inventory: &Inventory, epoch: Epoch) -> bool {
     let mut machines = managers.iter().flat_map(|address| inventory.machines_of(address));
-    machines.any(|machine: &Machine| machine.marks.generation.0 > epoch.0)
+    machines.any(|machine: &Machine| machine.ownership.generation.0 > epoch.0)
 }

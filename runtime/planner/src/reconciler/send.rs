@@ -16,7 +16,7 @@ impl Reconciler {
     pub(super) fn commit(&mut self, state: Versioned<ClusterState>, plan: Plan, now: Now, out: &mut Vec<Effect>) {
         let Versioned { version, value: state } = state;
         let is_busy = !state.operations.is_empty() || !state.batches.is_empty();
-        let changes = plan.head.is_some();
+        let changes = plan.cluster_state.is_some();
         // More observations do not help a hook that fails.
         let is_waiting = plan.blocked.iter().any(|one| !matches!(one.reason, Condition::HookFailed { .. }));
         let is_idle = !changes && plan.steps.is_empty() && !is_busy && !is_waiting;
@@ -28,7 +28,7 @@ impl Reconciler {
         } else {
             Then::Nothing
         };
-        let mut next = plan.head.clone().unwrap_or_else(|| Box::new(state.clone()));
+        let mut next = plan.cluster_state.clone().unwrap_or_else(|| Box::new(state.clone()));
         self.last.plan = plan;
         if then == Then::Nothing && !changes && !self.closes_lease(&state, is_busy, now) {
             self.observe_in(if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms }, now);
@@ -51,7 +51,7 @@ impl Reconciler {
         }
         self.lease_guard = LeaseGuard::closed();
         let effect = Pending { id: self.effect_id(), started_ms: now.boot_ms };
-        out.push(Effect::CommitHead { id: effect.id, base: version, head: next.clone() });
+        out.push(Effect::CommitState { id: effect.id, base: version, cluster_state: next.clone() });
         self.writing = Some(Writing { effect, state: next, then });
     }
 

@@ -94,7 +94,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
     }
 }
 
-pub fn marks(address: &Address, generation: u64, image: &str) -> OwnershipTags {
+pub fn ownership(address: &Address, generation: u64, image: &str) -> OwnershipTags {
     let role = if address.group() == "managers" { "manager" } else { "worker" };
     let uid = ClusterUid::from(UID);
     OwnershipTags {
@@ -213,14 +213,14 @@ impl TestCluster {
         let manager = address.group() == "managers";
         self.inventory.machines.push(Machine {
             id: MachineId::new(format!("i-{id}")),
-            marks: marks(address, 0, image),
+            ownership: ownership(address, 0, image),
             state: MachineState::Running,
             ip: ip_of(address),
         });
         if address.group() != "workers" {
             self.inventory.volumes.push(Volume {
                 id: VolumeId::new(format!("v-{id}")),
-                marks: marks(address, 0, "volume"),
+                ownership: ownership(address, 0, "volume"),
                 state: VolumeState::Held(Attachment { machine: MachineId::new(format!("i-{id}")), attached: true }),
                 formed: manager,
             });
@@ -234,12 +234,12 @@ impl TestCluster {
     }
 
     fn machine(&mut self, address: &Address) -> &mut Machine {
-        let found = self.inventory.machines.iter_mut().find(|machine| machine.marks.address == *address);
+        let found = self.inventory.machines.iter_mut().find(|machine| machine.ownership.address == *address);
         found.unwrap_or_else(|| panic!("no machine of {address}"))
     }
 
     fn volume(&mut self, address: &Address) -> &mut Volume {
-        let found = self.inventory.volumes.iter_mut().find(|volume| volume.marks.address == *address);
+        let found = self.inventory.volumes.iter_mut().find(|volume| volume.ownership.address == *address);
         found.unwrap_or_else(|| panic!("no volume of {address}"))
     }
 
@@ -334,7 +334,7 @@ impl TestCluster {
             "volume" => {
                 let at = address(1);
                 match words[2] {
-                    "gone" => self.inventory.volumes.retain(|volume| volume.marks.address != at),
+                    "gone" => self.inventory.volumes.retain(|volume| volume.ownership.address != at),
                     "free" => self.volume(&at).state = VolumeState::Available,
                     "unformed" => self.volume(&at).formed = false,
                     "held" => {
@@ -357,14 +357,14 @@ impl TestCluster {
             }
             "no" => {
                 let at = address(2);
-                self.inventory.machines.retain(|machine| machine.marks.address != at);
+                self.inventory.machines.retain(|machine| machine.ownership.address != at);
             }
             "also" if words[1] == "machine" => {
                 let at = address(3);
                 let generation = after("gen").and_then(|text| text.parse().ok()).unwrap_or(0);
                 self.inventory.machines.push(Machine {
                     id: MachineId::from(words[2]),
-                    marks: marks(&at, generation, after("image").unwrap_or("old")),
+                    ownership: ownership(&at, generation, after("image").unwrap_or("old")),
                     state: machine_state(after("state").unwrap_or("running")),
                     ip: ip_of(&at),
                 });
@@ -374,7 +374,7 @@ impl TestCluster {
                 let generation = after("gen").and_then(|text| text.parse().ok()).unwrap_or(0);
                 self.inventory.volumes.push(Volume {
                     id: VolumeId::from(words[2]),
-                    marks: marks(&at, generation, "volume"),
+                    ownership: ownership(&at, generation, "volume"),
                     state: VolumeState::Available,
                     formed: has("formed"),
                 });
@@ -519,9 +519,9 @@ impl TestCluster {
             "data-volume" => {
                 let generation = after("gen").and_then(|text| text.parse().ok()).unwrap_or(0);
                 let held = after("held").map(|id| VolumeState::Held(Attachment { machine: id.into(), attached: true }));
-                let (marks, state) =
-                    (marks(&"db.s1/data".into(), generation, "volume"), held.unwrap_or(VolumeState::Available));
-                self.inventory.volumes.push(Volume { id: "v-data".into(), marks, state, formed: false });
+                let (ownership, state) =
+                    (ownership(&"db.s1/data".into(), generation, "volume"), held.unwrap_or(VolumeState::Available));
+                self.inventory.volumes.push(Volume { id: "v-data".into(), ownership, state, formed: false });
             }
             "ending" => {
                 let id = self.machine(&address(1)).id.clone();
@@ -551,9 +551,9 @@ impl TestCluster {
             }
             "recovered" => {
                 let at = address(1);
-                let marks = &self.machine(&at).marks;
-                let token = Token::of_recovery(&marks.uid, &at, &MachineId::from("i-dead"), &marks.content);
-                self.machine(&at).marks.token = token;
+                let ownership = &self.machine(&at).ownership;
+                let token = Token::of_recovery(&ownership.uid, &at, &MachineId::from("i-dead"), &ownership.content);
+                self.machine(&at).ownership.token = token;
             }
             "docker-fails" => {
                 let why = "panic: tocommit(9) is out of range".to_owned();
@@ -686,11 +686,11 @@ fn change_node(node: &mut Node, word: &str) {
 pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
     let mut text = String::new();
     let _ = writeln!(text, "state:");
-    match &plan.head {
+    match &plan.cluster_state {
         None => {
             let _ = writeln!(text, "  unchanged");
         }
-        Some(head) => changes(&mut text, &cluster.state, head),
+        Some(cluster_state) => changes(&mut text, &cluster.state, cluster_state),
     }
     let _ = writeln!(text, "steps:");
     for step in &plan.steps {

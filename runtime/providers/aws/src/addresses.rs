@@ -10,15 +10,15 @@ use kit_model::{Authority, ErrorClass, Outcome, Token};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
-use crate::guarded::{Admitted, answered};
+use crate::guarded::{Admitted, send_request};
 use crate::listing::{PAGE, filter};
-use crate::machines::Making;
+use crate::machines::Creation;
 use crate::subnets::Subnet;
 
 /// Number of addresses at the start of a subnet that EC2 reserves. It also reserves the last one.
 const RESERVED_AT_START: u32 = 4;
 
-impl Making<'_> {
+impl Creation<'_> {
     /// Reserves the members' IP addresses in the machine's subnet. Returns true if EC2 assigns none of them by itself, and false if Kit may not
     /// change the subnet.
     ///
@@ -51,7 +51,7 @@ impl Making<'_> {
                 .cidr(range.to_string())
                 .reservation_type(SubnetCidrReservationType::Explicit)
                 .description(format!("IP addresses of members of the Kit cluster {}", self.cluster));
-            match answered(&mut call, request.send()).await? {
+            match send_request(&mut call, request.send()).await? {
                 Ok(_) => reserved.push((String::new(), range)),
                 // The role of an older cluster lacks this right until its operator runs `kitc apply`.
                 Err(failure) if failure.is("UnauthorizedOperation") => return Ok(false),

@@ -11,7 +11,7 @@ use kit_model::{Address, ClusterUid, Generation, ProviderError, ResourceSpec, Sp
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
-use crate::guarded::{Admitted, answered};
+use crate::guarded::{Admitted, send_request};
 use crate::listing::filter;
 use crate::references::text;
 use crate::subnets::{Declared, declared};
@@ -59,7 +59,7 @@ const INSTANCE: &str = "i-";
 
 impl<'s> Adopting<'s> {
     /// Checks that the resource `id` matches `address`, and describes it for the operator.
-    pub(crate) async fn look(&self, address: &'s Address, id: &str) -> Result<String, ProviderError> {
+    pub(crate) async fn observe(&self, address: &'s Address, id: &str) -> Result<String, ProviderError> {
         if let Some(resource) = self.spec.resources.iter().find(|resource| resource.address == *address) {
             return self.look_at_resource(resource, id).await;
         }
@@ -267,10 +267,10 @@ impl<'s> Adopting<'s> {
             let value = mark
                 .value(uid)
                 .ok_or_else(|| failed("AddressTooLong", format!("address {address} is too long for an EC2 tag")))?;
-            let mut marks = tags::of_part(self.cluster, address);
-            marks.extend([tags::tag(tags::RESOURCE, value), tags::tag(tags::READY, uid.as_str())]);
-            marks.push(tags::tag(tags::ADOPTED, uid.as_str()));
-            return self.mark(id, marks).await;
+            let mut ownership = tags::of_part(self.cluster, address);
+            ownership.extend([tags::tag(tags::RESOURCE, value), tags::tag(tags::READY, uid.as_str())]);
+            ownership.push(tags::tag(tags::ADOPTED, uid.as_str()));
+            return self.mark(id, ownership).await;
         }
         let place = self.place_of(address)?;
         let machine = id.starts_with(INSTANCE).then_some(id);
@@ -281,28 +281,28 @@ impl<'s> Adopting<'s> {
         // The volume first: a machine of the cluster without a volume would get a new one.
         if let (Some(volume), Some(fields)) = (volume, place.volume) {
             let token = Token::of_volume(uid, address, Generation(0));
-            let (marks, request) = volumes::marks(uid, address, Generation(0), fields, &token);
-            self.mark(&volume, tags::of_marks(self.cluster, &marks, &request)).await?;
+            let (ownership, request) = volumes::ownership(uid, address, Generation(0), fields, &token);
+            self.mark(&volume, tags::of_ownership(self.cluster, &ownership, &request)).await?;
         }
         match machine {
-            Some(machine) => self.mark(machine, self.marks_of_machine(uid, &place)).await,
+            Some(machine) => self.mark(machine, self.ownership_of_machine(uid, &place)).await,
             None => Ok(()),
         }
     }
 
     /// Adds tags in one call. Tags that exist with the same value are not written again.
-    async fn mark(&self, id: &str, mut marks: Vec<Tag>) -> Result<(), ProviderError> {
+    async fn mark(&self, id: &str, mut ownership: Vec<Tag>) -> Result<(), ProviderError> {
         let of_it = filter("resource-id", [id.to_owned()]);
         let asked = self.connection.asks.describe_tags().filters(of_it).send().await;
         let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
         let is_set = |mark: &Tag| there.tags().iter().any(|tag| tag.key() == mark.key() && tag.value() == mark.value());
         // The name stays.
-        marks.retain(|mark| mark.key() != Some(tags::NAME) && !is_set(mark));
-        if marks.is_empty() {
+        ownership.retain(|mark| mark.key() != Some(tags::NAME) && !is_set(mark));
+        if ownership.is_empty() {
             return Ok(());
         }
-        let create = self.connection.acts.create_tags().resources(id).set_tags(Some(marks)).send();
-        let sent = answered(&mut Admitted::by(&|| Ok(())), create).await;
+        let create = self.connection.acts.create_tags().resources(id).set_tags(Some(ownership)).send();
+        let sent = send_request(&mut Admitted::by(&|| Ok(())), create).await;
         let sent = sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))?;
         sent.map(|_| ()).map_err(Failure::into_provider)
     }
@@ -313,9 +313,9 @@ impl Connection {
     pub(crate) async fn let_go(&self, id: &str) -> Result<(), ProviderError> {
         // All in one call: the right to remove tags depends on one of them.
         let names = [tags::CLUSTER, tags::ADDRESS, tags::READY, tags::ADOPTED, tags::RESOURCE];
-        let marks = names.iter().map(|name| Tag::builder().key(*name).build()).collect();
-        let delete = self.acts.delete_tags().resources(id).set_tags(Some(marks)).send();
-        let sent = answered(&mut Admitted::by(&|| Ok(())), delete).await;
+        let ownership = names.iter().map(|name| Tag::builder().key(*name).build()).collect();
+        let delete = self.acts.delete_tags().resources(id).set_tags(Some(ownership)).send();
+        let sent = send_request(&mut Admitted::by(&|| Ok(())), delete).await;
         match sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() => Ok(()),

@@ -16,7 +16,7 @@ use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceMark};
 use crate::userdata::{MAX_BYTES, Program, UserData};
-use crate::{anchor, policy, volumes};
+use crate::{cluster_claim, policy, volumes};
 
 /// Placeholder in the user data for the serial number of the first manager's disk, which only CloudFormation knows. It is as long as a real
 /// one.
@@ -54,7 +54,7 @@ impl Stack<'_> {
     /// If a resource of the graph is not supported in a template, or does not fit into user data.
     pub fn template(&self) -> Result<Value, String> {
         let mut resources = Resources::new();
-        self.anchor(&mut resources);
+        self.cluster_claim(&mut resources);
         for resource in &self.spec.resources {
             let properties = &resource.instance.properties;
             let (address, content) = (&resource.address, &resource.content);
@@ -131,14 +131,14 @@ impl Stack<'_> {
         Ok(json!({ "Fn::Base64": { "Fn::Join": ["", parts] } }))
     }
 
-    fn anchor(&self, resources: &mut Resources) {
-        let name = anchor::name(self.cluster());
+    fn cluster_claim(&self, resources: &mut Resources) {
+        let name = cluster_claim::name(self.cluster());
         let trust: Value = serde_json::from_str(policy::TRUST).unwrap_or_default();
         let mut role = json!({
             "RoleName": name,
             "Description": format!("Managers of the Kit cluster {}", self.cluster()),
             "AssumeRolePolicyDocument": trust,
-            "Policies": [{ "PolicyName": anchor::POLICY, "PolicyDocument": self.policy() }],
+            "Policies": [{ "PolicyName": cluster_claim::POLICY, "PolicyDocument": self.policy() }],
             "Tags": [
                 pair(tags::CLUSTER, self.cluster()),
                 pair(tags::UID, self.uid.as_str()),
@@ -303,7 +303,7 @@ impl Stack<'_> {
         let Some(member) = self.spec.members.get(address) else { return Ok(()) };
         let Some(fields) = &member.volume else { return Ok(()) };
         let token = Token::of_volume(self.uid, address, Generation(0));
-        let (marks, request) = volumes::marks(self.uid, address, Generation(0), fields, &token);
+        let (ownership, request) = volumes::ownership(self.uid, address, Generation(0), fields, &token);
         let subnet = self.subnet(&member.machine.properties, member.ip)?;
         if !subnet.is_object() {
             return Err("a template cannot have volumes in an existing subnet; use `kitc apply`".to_owned());
@@ -314,7 +314,7 @@ impl Stack<'_> {
             "Size": volumes::gib_of(bytes.ok_or_else(|| format!("the volume of {address} has no valid size"))?),
             "VolumeType": fields.get("type").and_then(Field::as_str).unwrap_or("gp3"),
             "Encrypted": !matches!(fields.get("encrypted"), Some(Field::Bool(false))),
-            "Tags": pairs(&tags::of_marks(self.cluster(), &marks, &request)),
+            "Tags": pairs(&tags::of_ownership(self.cluster(), &ownership, &request)),
         });
         for (name, field) in [("Iops", "iops"), ("Throughput", "throughput"), ("KmsKeyId", "kms_key")] {
             match fields.get(field) {
@@ -362,14 +362,14 @@ impl Stack<'_> {
             revision: Some(&revision),
         };
         let script = String::from_utf8(data.render()?).map_err(|error| error.to_string())?;
-        let marks = OwnershipTags {
+        let ownership = OwnershipTags {
             uid: self.uid.clone(),
             address: request.address.clone(),
             generation: request.generation,
             content: request.content.clone(),
             token: request.token.clone(),
         };
-        let mut tags = tags::of_marks(self.cluster(), &marks, &request.request);
+        let mut tags = tags::of_ownership(self.cluster(), &ownership, &request.request);
         tags::add_labels(&mut tags, fields.get("labels"));
         tags::add_labels(&mut tags, fields.get("tags"));
         let mut instance = json!({

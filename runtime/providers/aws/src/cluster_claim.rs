@@ -12,7 +12,7 @@ use tokio::time::sleep;
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
-use crate::guarded::{Admitted, answered};
+use crate::guarded::{Admitted, send_request};
 use crate::policy;
 use crate::tags;
 
@@ -92,7 +92,7 @@ macro_rules! sent {
         let request = $request;
         let mut attempt = 1;
         loop {
-            match answered(&mut Admitted::by(&always), request.clone().send()).await.map_err(unsent)? {
+            match send_request(&mut Admitted::by(&always), request.clone().send()).await.map_err(unsent)? {
                 Err(failure) if failure.may_have_worked() && attempt < ATTEMPTS => {
                     attempt += 1;
                     sleep(PAUSE).await;
@@ -127,7 +127,7 @@ fn only_its_own(name: &str, roles: &[Role]) -> Result<(), ProviderError> {
 }
 
 impl Connection {
-    pub(crate) async fn anchor(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+    pub(crate) async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         let name = name(cluster);
         let answer = match self.iam.get_role().role_name(&name).send().await.map_err(|error| Failure::of(&error)) {
             Ok(answer) => answer,
@@ -149,7 +149,7 @@ impl Connection {
     }
 
     /// Creates the role, within the permissions boundary if there is one.
-    pub(crate) async fn claim_anchor(
+    pub(crate) async fn claim_cluster(
         &self,
         cluster: &str,
         uid: &ClusterUid,
@@ -170,12 +170,12 @@ impl Connection {
             .tags(tag(tags::REGION, &self.region)?);
         call!(request, "EntityAlreadyExists").map_err(|error| needs_administrator(error, "create"))?;
         // If two operators create it at once, the first one wins.
-        let anchor = self.anchor(cluster).await?;
-        anchor.ok_or_else(|| failed("NotYet", format!("IAM does not show the new role {} yet", name(cluster))))
+        let cluster_claim = self.cluster_claim(cluster).await?;
+        cluster_claim.ok_or_else(|| failed("NotYet", format!("IAM does not show the new role {} yet", name(cluster))))
     }
 
     /// Creates the policy and the instance profile of the role. Writes nothing that is up to date, because the operator may lack the right.
-    pub(crate) async fn ready_anchor(&self, spec: &Spec) -> Result<(), ProviderError> {
+    pub(crate) async fn ready_claim(&self, spec: &Spec) -> Result<(), ProviderError> {
         let name = name(&spec.cluster);
         self.renew_rights(spec).await?;
         let profile = match self.iam.get_instance_profile().instance_profile_name(&name).send().await {
@@ -224,7 +224,7 @@ impl Connection {
     /// the name of the role if something changed. Instance types that are allowed or in use stay allowed: machines of an earlier revision may
     /// have to be replaced.
     pub(crate) async fn renew_rights(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
-        let Some(anchor) = self.anchor(&spec.cluster).await? else { return Ok(None) };
+        let Some(cluster_claim) = self.cluster_claim(&spec.cluster).await? else { return Ok(None) };
         let name = name(&spec.cluster);
         let is_limited = self.set_boundary(&name, spec).await?;
         let has = match self.iam.get_role_policy().role_name(&name).policy_name(POLICY).send().await {
@@ -236,7 +236,7 @@ impl Connection {
         };
         let mut types = policy::types_in(spec);
         types.extend(has.as_ref().map(policy::types_allowed).unwrap_or_default());
-        types.extend(self.types_in_use(&anchor.uid).await.map_err(Failure::into_provider)?);
+        types.extend(self.types_in_use(&cluster_claim.uid).await.map_err(Failure::into_provider)?);
         let wanted = policy::managers(spec, &self.region, &types);
         if has.as_ref().is_some_and(|has| policy::says_all(has, &wanted)) {
             return Ok(is_limited.then(|| format!("IAM role {name}")));
@@ -253,12 +253,15 @@ impl Connection {
         only_its_own(name, &answer.instance_profile.map(|profile| profile.roles).unwrap_or_default())
     }
 
-    pub(crate) async fn release_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        match self.anchor(cluster).await? {
+    pub(crate) async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+        match self.cluster_claim(cluster).await? {
             None => return Ok(()),
-            Some(anchor) if anchor.uid == *uid => {}
-            Some(anchor) => {
-                return Err(conflict(format!("the name {cluster} now belongs to another cluster, {}", anchor.uid)));
+            Some(cluster_claim) if cluster_claim.uid == *uid => {}
+            Some(cluster_claim) => {
+                return Err(conflict(format!(
+                    "the name {cluster} now belongs to another cluster, {}",
+                    cluster_claim.uid
+                )));
             }
         }
         let name = name(cluster);

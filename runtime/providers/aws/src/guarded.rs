@@ -72,14 +72,14 @@ where
 {
     // The SDK's futures are large, and each `async fn` that took one would add a copy of it to the stack.
     let sending = Box::pin(sending);
-    async move { answered(call, sending).await?.map_err(Failure::into_outcome) }
+    async move { send_request(call, sending).await?.map_err(Failure::into_outcome) }
 }
 
 /// Sends a request once, and returns the error of AWS.
 ///
 /// # Errors
 /// If it was not sent.
-pub(crate) fn answered<T, E>(
+pub(crate) fn send_request<T, E>(
     call: &mut Admitted<'_>,
     sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> impl Future<Output = Result<Result<T, Failure>, Outcome>>

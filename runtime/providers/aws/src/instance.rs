@@ -10,14 +10,19 @@ use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion};
 use crate::connection::http;
 
 /// Timeout of the metadata service. It is local, and does not exist outside EC2.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIME_LIMIT: Duration = Duration::from_secs(2);
 
 /// Name of the source, for the operator.
 const BY: &str = "the metadata service of this instance";
 
 fn client() -> imds::Client {
     let config = ProviderConfig::without_region().with_http_client(http());
-    imds::Client::builder().configure(&config).max_attempts(2).connect_timeout(PATIENCE).read_timeout(PATIENCE).build()
+    imds::Client::builder()
+        .configure(&config)
+        .max_attempts(2)
+        .connect_timeout(TIME_LIMIT)
+        .read_timeout(TIME_LIMIT)
+        .build()
 }
 
 /// Returns once EC2 recommends replacing this spot instance. Errors of the metadata service are retried.

@@ -5,8 +5,8 @@
 
 mod addresses;
 mod adoption;
-mod anchor;
 mod cloudformation;
+mod cluster_claim;
 mod connection;
 mod errors;
 mod guarded;

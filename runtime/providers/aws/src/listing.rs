@@ -148,7 +148,7 @@ impl Connection {
             filter("value", [format!("{uid}*")]),
         ];
         let mut pages = self.asks.describe_tags().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
-        let mut marks = BTreeMap::new();
+        let mut ownership = BTreeMap::new();
         let (mut ready, mut adopted, mut balancers) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         while let Some(page) = pages.next().await {
             for tag in page.map_err(|error| Failure::of(&error))?.tags.unwrap_or_default() {
@@ -160,7 +160,7 @@ impl Connection {
                 } else if key == tags::LOAD_BALANCER && value == uid.as_str() {
                     balancers.insert(id);
                 } else if let Some(mark) = ResourceMark::read(&value, uid) {
-                    marks.insert(id, mark);
+                    ownership.insert(id, mark);
                 }
             }
         }
@@ -171,7 +171,7 @@ impl Connection {
             id,
             mark,
         };
-        Ok(marks.into_iter().map(resource).collect())
+        Ok(ownership.into_iter().map(resource).collect())
     }
 
     /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the cluster. Without a network of its own, all
@@ -274,7 +274,7 @@ fn last_snapshot(volume: &ec2::Volume) -> Option<(VolumeId, u64)> {
 fn machine(instance: &ec2::Instance, uid: &ClusterUid) -> Option<Machine> {
     Some(Machine {
         id: MachineId::from(instance.instance_id()?),
-        marks: tags::marks(&tags::by_name(instance.tags()), uid)?,
+        ownership: tags::ownership(&tags::by_name(instance.tags()), uid)?,
         state: state(instance.state().and_then(|state| state.name())),
         ip: instance.private_ip_address().and_then(|ip| ip.parse().ok()),
     })
@@ -299,7 +299,7 @@ fn unclear<'a>(
     volumes: &'a [ec2::Volume],
     uid: &ClusterUid,
 ) -> Vec<String> {
-    let unmarked = |tags: &[ec2::Tag]| tags::marks(&tags::by_name(tags), uid).is_none();
+    let unmarked = |tags: &[ec2::Tag]| tags::ownership(&tags::by_name(tags), uid).is_none();
     let lives = |instance: &&ec2::Instance| !state(instance.state().and_then(|state| state.name())).is_terminal();
     let instances = instances.into_iter().filter(lives).filter(|instance| unmarked(instance.tags()));
     let volumes = volumes.iter().filter(|volume| !is_going(volume) && unmarked(volume.tags()));
@@ -332,7 +332,7 @@ fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
     };
     let shown = Volume {
         id: VolumeId::from(volume.volume_id()?),
-        marks: tags::marks(&tags, uid)?,
+        ownership: tags::ownership(&tags, uid)?,
         state,
         formed: tags.contains_key(tags::FORMED),
     };
@@ -348,7 +348,7 @@ mod tests {
         assert_eq!(state(Some(&InstanceStateName::from("hibernating"))), MachineState::Unknown);
         assert_eq!(state(None), MachineState::Unknown);
         assert_eq!(state(Some(&InstanceStateName::Terminated)), MachineState::Terminated);
-        let marks = kit_model::OwnershipTags {
+        let ownership = kit_model::OwnershipTags {
             uid: "u".into(),
             address: "a".into(),
             generation: kit_model::Generation(0),
@@ -356,7 +356,7 @@ mod tests {
             token: "t".into(),
         };
         let volume = |state: &str| {
-            let tags = tags::of_marks("demo", &marks, &"r".into());
+            let tags = tags::of_ownership("demo", &ownership, &"r".into());
             ec2::Volume::builder().volume_id("vol-1").state(state.into()).set_tags(Some(tags)).build()
         };
         let seen = |state: &str| volume_of(&volume(state), &"u".into()).map(|(volume, _)| volume.state);

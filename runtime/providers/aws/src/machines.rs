@@ -20,10 +20,10 @@ use kit_model::{
     MachineId, MachineRequest, Outcome, OwnershipTags,
 };
 
-use crate::anchor;
+use crate::cluster_claim;
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
-use crate::guarded::{Admitted, answered, done};
+use crate::guarded::{Admitted, done, send_request};
 use crate::listing::filter;
 use crate::policy::types_of;
 use crate::references::{Attempt, Known, int, of_network, text};
@@ -42,7 +42,7 @@ const MAX_ADDRESSES: usize = 4;
 const HOP_LIMIT: i32 = 1;
 
 /// Inputs for creating a machine.
-pub(crate) struct Making<'a> {
+pub(crate) struct Creation<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) known: &'a Known,
     pub(crate) cluster: &'a str,
@@ -164,8 +164,8 @@ pub(crate) fn has_root_disk(machine: &Properties) -> bool {
     ["disk", "disk_type", "disk_key"].iter().any(|field| text(machine, field).is_some())
 }
 
-impl Making<'_> {
-    pub(crate) async fn make(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+impl Creation<'_> {
+    pub(crate) async fn run(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let request = self.request;
         let machine = &request.machine.properties;
         if request.machine.kind != MACHINE {
@@ -176,14 +176,14 @@ impl Making<'_> {
         let interface = self.interface(volume.as_ref()).await?;
         let user_data = STANDARD.encode(self.user_data(volume).await?);
         let spot = is_spot(machine);
-        let marks = OwnershipTags {
+        let ownership = OwnershipTags {
             uid: self.uid.clone(),
             address: request.address.clone(),
             generation: request.generation,
             content: request.content.clone(),
             token: request.token.clone(),
         };
-        let mut own = tags::of_marks(self.cluster, &marks, &request.request);
+        let mut own = tags::of_ownership(self.cluster, &ownership, &request.request);
         tags::add_labels(&mut own, machine.get("labels"));
         tags::add_labels(&mut own, machine.get("tags"));
         let part = tags::of_part(self.cluster, &request.address);
@@ -200,7 +200,7 @@ impl Making<'_> {
             .http_tokens(HttpTokensState::Required)
             .http_put_response_hop_limit(int(machine, "metadata_hops").unwrap_or(HOP_LIMIT))
             .build();
-        let own = request.boot.manager.then(|| anchor::name(self.cluster));
+        let own = request.boot.manager.then(|| cluster_claim::name(self.cluster));
         let profile = own.or_else(|| text(machine, "role").map(str::to_owned));
         let profile = profile.map(|name| IamInstanceProfileSpecification::builder().name(name).build());
         let placement = text(machine, "placement_group").map(|group| Placement::builder().group_name(group).build());
@@ -290,7 +290,7 @@ impl Making<'_> {
             let interface = interface.specification(subnet, self.request.ip.or(attempt.ip), machine);
             let request = launch.clone().network_interfaces(interface);
             let request = request.client_token(attempt.token(token)).instance_type(InstanceType::from(kind));
-            return match answered(call, request.send()).await? {
+            return match send_request(call, request.send()).await? {
                 Ok(_) => Ok(()),
                 Err(failure) if failure.is_for_want_of_capacity() && attempt.option + 1 < options.len() => {
                     attempt = Attempt { option: attempt.option + 1, ip: None };
@@ -495,7 +495,7 @@ impl Connection {
     pub(crate) async fn reboot(&self, machine: &MachineId, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         // If the state of the host is unknown, or the role of an older cluster does not allow a stop, the machine is rebooted.
         if self.is_on_failing_host(machine).await.unwrap_or(false) {
-            match answered(call, self.acts.stop_instances().instance_ids(machine.as_str()).send()).await? {
+            match send_request(call, self.acts.stop_instances().instance_ids(machine.as_str()).send()).await? {
                 // A one-time spot instance cannot be stopped.
                 Err(failure) if failure.is("UnsupportedOperation") || failure.is("UnauthorizedOperation") => {}
                 Ok(_) => return Ok(()),

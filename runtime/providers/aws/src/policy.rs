@@ -11,7 +11,7 @@ use kit_model::{Address, Spec};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
-use crate::anchor;
+use crate::cluster_claim;
 use crate::load_balancers::LOAD_BALANCER;
 use crate::machines::{has_root_disk, is_spot};
 use crate::references::{of_network, security_groups, text};
@@ -122,7 +122,7 @@ fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
                 "Sid": "WhoseItIs",
                 "Effect": "Allow",
                 "Action": "iam:GetRole",
-                "Resource": format!("arn:aws:iam::*:role/{}", anchor::name(cluster)),
+                "Resource": format!("arn:aws:iam::*:role/{}", cluster_claim::name(cluster)),
             },
             {
                 "Sid": "LaunchInstances",
@@ -196,7 +196,7 @@ fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
                 "Sid": "GiveManagersTheirRole",
                 "Effect": "Allow",
                 "Action": "iam:PassRole",
-                "Resource": format!("arn:aws:iam::*:role/{}", anchor::name(cluster)),
+                "Resource": format!("arn:aws:iam::*:role/{}", cluster_claim::name(cluster)),
                 "Condition": { "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } },
             },
         ],
@@ -616,7 +616,7 @@ pub fn of_operator(graph: &Graph) -> Value {
             "Resource": elastic_ips,
         }));
     }
-    let name = anchor::name(cluster);
+    let name = cluster_claim::name(cluster);
     let mut made_by: Vec<&str> = creates.iter().copied().collect();
     made_by.sort_unstable();
     let mut untagged = vec!["internet-gateway", "subnet", "vpc"];
@@ -714,7 +714,7 @@ pub(crate) fn boundary_of(provider: &Properties) -> Option<&str> {
 /// With a permissions boundary, it allows no role without that boundary.
 #[must_use]
 pub fn of_administrator(spec: &Spec) -> Value {
-    let name = anchor::name(&spec.cluster);
+    let name = cluster_claim::name(&spec.cluster);
     let role = format!("arn:aws:iam::*:role/{name}");
     json!({
         "Version": "2012-10-17",
@@ -811,7 +811,7 @@ pub fn of_importer(spec: &Spec, things: &[(Address, String)]) -> Result<Value, S
                 "Sid": "TheAnchor",
                 "Effect": "Allow",
                 "Action": "iam:GetRole",
-                "Resource": format!("arn:aws:iam::*:role/{}", anchor::name(&spec.cluster)),
+                "Resource": format!("arn:aws:iam::*:role/{}", cluster_claim::name(&spec.cluster)),
             },
         ],
     }))

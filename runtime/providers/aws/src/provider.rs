@@ -40,7 +40,7 @@ pub struct AwsProvider {
     connection: OnceCell<Connection>,
     known: Known,
     /// The last claim that IAM returned, and when.
-    anchor: Mutex<Option<(String, ClusterClaim, Instant)>>,
+    cluster_claim: Mutex<Option<(String, ClusterClaim, Instant)>>,
     /// The first revision, for the machine that initializes the Swarm.
     revision: Mutex<Option<(RevisionId, Arc<[u8]>)>>,
     /// All secrets of the cluster, for the same machine.
@@ -71,7 +71,7 @@ impl AwsProvider {
             boundary: boundary_of(&provider.properties).map(str::to_owned),
             connection: OnceCell::new(),
             known: Known::default(),
-            anchor: Mutex::new(None),
+            cluster_claim: Mutex::new(None),
             revision: Mutex::new(None),
             secrets: Mutex::default(),
             kitc: None,
@@ -97,7 +97,7 @@ impl AwsProvider {
         *self.revision.lock().unwrap_or_else(PoisonError::into_inner) = Some((revision, bytes));
     }
 
-    /// Sets all secrets of the cluster, by fingerprint, for the first manager. See [`AwsProvider::ready_anchor`].
+    /// Sets all secrets of the cluster, by fingerprint, for the first manager. See [`AwsProvider::ready_claim`].
     pub fn give_secrets(&self, secrets: Secrets) {
         *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets;
     }
@@ -123,7 +123,7 @@ impl AwsProvider {
         let adopting = self.adopting(uid, spec, wanted).await?;
         let mut found = Vec::new();
         for (address, id) in wanted {
-            found.push((address.clone(), adopting.look(address, id).await?));
+            found.push((address.clone(), adopting.observe(address, id).await?));
         }
         Ok(found)
     }
@@ -169,22 +169,22 @@ impl AwsProvider {
     ///
     /// # Errors
     /// If AWS refuses a request, or does not answer.
-    pub async fn ready_anchor(&self, spec: &Spec) -> Result<(), ProviderError> {
+    pub async fn ready_claim(&self, spec: &Spec) -> Result<(), ProviderError> {
         let connection = self.connection().await;
-        connection.ready_anchor(spec).await?;
+        connection.ready_claim(spec).await?;
         let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if secrets.is_empty() { Ok(()) } else { connection.put_secrets(&self.cluster, &secrets).await }
     }
 
-    fn remember(&self, cluster: &str, anchor: Option<&ClusterClaim>) {
-        let known = anchor.map(|anchor| (cluster.to_owned(), anchor.clone(), Instant::now()));
-        *self.anchor.lock().unwrap_or_else(PoisonError::into_inner) = known;
+    fn remember(&self, cluster: &str, cluster_claim: Option<&ClusterClaim>) {
+        let known = cluster_claim.map(|cluster_claim| (cluster.to_owned(), cluster_claim.clone(), Instant::now()));
+        *self.cluster_claim.lock().unwrap_or_else(PoisonError::into_inner) = known;
     }
 
     fn remembered(&self, cluster: &str) -> Option<ClusterClaim> {
-        let known = self.anchor.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, anchor, _) = known.as_ref().filter(|(of, _, at)| of == cluster && at.elapsed() < ANCHOR_KEPT)?;
-        Some(anchor.clone())
+        let known = self.cluster_claim.lock().unwrap_or_else(PoisonError::into_inner);
+        let (_, cluster_claim, _) = known.as_ref().filter(|(of, _, at)| of == cluster && at.elapsed() < ANCHOR_KEPT)?;
+        Some(cluster_claim.clone())
     }
 
     async fn connection(&self) -> &Connection {
@@ -199,19 +199,19 @@ impl AwsProvider {
             .map(|(_, bytes)| Arc::clone(bytes))
     }
 
-    async fn carry_out(&self, uid: &ClusterUid, order: &Call, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn execute(&self, uid: &ClusterUid, order: &Call, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let connection = self.connection().await;
         let (known, cluster) = (&self.known, self.cluster.as_str());
         match &order.action {
             Action::CreateResource { address, instance, content, changes, token } => {
                 let changes = *changes;
-                let making =
-                    resources::Making { connection, known, cluster, uid, address, instance, content, changes, token };
-                making.make(call).await
+                let creation =
+                    resources::Creation { connection, known, cluster, uid, address, instance, content, changes, token };
+                creation.run(call).await
             }
             Action::CreateVolume { address, generation, properties, machine, ip, snapshot, token } => {
                 let (generation, ip) = (*generation, *ip);
-                let making = volumes::Making {
+                let creation = volumes::Creation {
                     connection,
                     known,
                     cluster,
@@ -224,7 +224,7 @@ impl AwsProvider {
                     snapshot: snapshot.as_ref(),
                     token,
                 };
-                making.make(call).await
+                creation.run(call).await
             }
             Action::TakeSnapshot { volume, since_wall_ms, keep } => {
                 let taking = snapshots::Taking { connection, cluster, uid, address: &order.address, volume };
@@ -235,9 +235,9 @@ impl AwsProvider {
                 let revision = revision.as_deref();
                 let authority = order.authority;
                 let (kitc, release) = (self.kitc.as_ref(), self.release.as_ref());
-                let making =
-                    machines::Making { connection, known, cluster, uid, request, authority, revision, kitc, release };
-                making.make(call).await
+                let creation =
+                    machines::Creation { connection, known, cluster, uid, request, authority, revision, kitc, release };
+                creation.run(call).await
             }
             Action::StartMachine { machine } => connection.start(machine, call).await,
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,
@@ -267,25 +267,25 @@ impl AwsProvider {
 
 #[async_trait]
 impl Provider for AwsProvider {
-    async fn anchor(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        if let Some(anchor) = self.remembered(cluster) {
-            return Ok(Some(anchor));
+    async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+        if let Some(cluster_claim) = self.remembered(cluster) {
+            return Ok(Some(cluster_claim));
         }
-        let anchor = self.connection().await.anchor(cluster).await?;
-        self.remember(cluster, anchor.as_ref());
-        Ok(anchor)
+        let cluster_claim = self.connection().await.cluster_claim(cluster).await?;
+        self.remember(cluster, cluster_claim.as_ref());
+        Ok(cluster_claim)
     }
 
-    async fn claim_anchor(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
-        self.connection().await.claim_anchor(cluster, &uid, self.boundary.as_deref()).await
+    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+        self.connection().await.claim_cluster(cluster, &uid, self.boundary.as_deref()).await
     }
 
-    async fn release_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+    async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
         self.remember(cluster, None);
         let connection = self.connection().await;
         // They exist only if the Swarm was never initialized. The operator of a cluster without secrets has no right to delete them.
         let _ = connection.forget_secrets(cluster).await;
-        connection.release_anchor(cluster, uid).await
+        connection.release_cluster(cluster, uid).await
     }
 
     async fn check_machines(&self, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
@@ -325,7 +325,7 @@ impl Provider for AwsProvider {
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
         let mut admitted = Admitted::by(admission);
-        match self.carry_out(uid, call, &mut admitted).await {
+        match self.execute(uid, call, &mut admitted).await {
             Ok(()) => Outcome::Done,
             Err(outcome) => outcome,
         }

@@ -67,7 +67,7 @@ impl Known {
         );
         let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
         if !launches.is_empty() {
-            let shown: BTreeSet<&Token> = inventory.machines.iter().map(|machine| &machine.marks.token).collect();
+            let shown: BTreeSet<&Token> = inventory.machines.iter().map(|machine| &machine.ownership.token).collect();
             launches.retain(|token, _| !shown.contains(token));
         }
     }

@@ -5,13 +5,13 @@ use kit_model::{Address, ClusterUid, Outcome, ProviderError};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
-use crate::guarded::{Admitted, answered};
+use crate::guarded::{Admitted, send_request};
 use crate::listing::filter;
 
 /// Sends a request of the operator. A resource that is already gone is no error.
 macro_rules! call {
     ($request:expr) => {
-        match answered(&mut Admitted::by(&|| Ok(())), $request.send()).await.map_err(unsent)? {
+        match send_request(&mut Admitted::by(&|| Ok(())), $request.send()).await.map_err(unsent)? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() || failure.is("Gateway.NotAttached") => Ok(()),
             Err(failure) => Err(failure.into_provider()),

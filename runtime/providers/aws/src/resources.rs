@@ -12,13 +12,13 @@ use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Outcome, Token, VO
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
-use crate::guarded::{Admitted, answered, done, sent};
+use crate::guarded::{Admitted, done, send_request, sent};
 use crate::load_balancers::LOAD_BALANCER;
 use crate::references::{Known, list, of_network, text};
 use crate::tags::{self, ResourceMark};
 
 /// Inputs for creating a resource.
-pub(crate) struct Making<'a> {
+pub(crate) struct Creation<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) known: &'a Known,
     pub(crate) cluster: &'a str,
@@ -51,9 +51,9 @@ pub(crate) fn can_change(from: &Instance, to: &Instance) -> bool {
         && names.all(|name| fields.contains(&name.as_str()) || from.properties.get(name) == to.properties.get(name))
 }
 
-impl Making<'_> {
+impl Creation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
-    pub(crate) async fn make(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn run(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let resources = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
         let id = match resources.into_iter().find(|there| there.mark.address == *self.address) {
             // The operator corrected the file after AWS refused a part of it, such as a certificate.
@@ -81,7 +81,7 @@ impl Making<'_> {
         match self.instance.kind.as_str() {
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 // Until the end, it has neither configuration, so that the former one can be applied again.
-                let mark = Making { content: &"changing".into(), ..*self }.mark()?;
+                let mark = Creation { content: &"changing".into(), ..*self }.mark()?;
                 done(call, self.connection.acts.create_tags().resources(id).tags(mark).send()).await?;
                 // In this order, a port with another range of addresses is never closed.
                 self.finish(id, call).await?;
@@ -321,7 +321,7 @@ impl Making<'_> {
     async fn finish_address(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let elastic_ip = text(&self.instance.properties, "elastic_ip").unwrap_or_default();
         let associate = self.connection.acts.associate_address().allocation_id(elastic_ip).network_interface_id(id);
-        match answered(call, associate.allow_reassociation(false).send()).await? {
+        match send_request(call, associate.allow_reassociation(false).send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("Resource.AlreadyAssociated") => {
                 let asked = self.connection.asks.describe_addresses().allocation_ids(elastic_ip).send().await;

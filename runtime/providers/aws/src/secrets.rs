@@ -6,7 +6,7 @@ use aws_sdk_secretsmanager::primitives::Blob;
 use kit_graph::Secrets;
 use kit_model::ProviderError;
 
-use crate::anchor;
+use crate::cluster_claim;
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 
@@ -16,7 +16,7 @@ const MAX_BYTES: usize = 65_536;
 
 /// Returns the name of the secret of `cluster`.
 pub(crate) fn name(cluster: &str) -> String {
-    format!("{}/secrets", anchor::name(cluster))
+    format!("{}/secrets", cluster_claim::name(cluster))
 }
 
 fn is_missing(failure: &Failure) -> bool {

@@ -37,13 +37,13 @@ impl Taking<'_> {
         let at_wall_ms = match recent {
             Some(at_wall_ms) => Some(at_wall_ms),
             None => {
-                let mut marks = tags::of_part(self.cluster, self.address);
-                marks.push(tags::tag(tags::UID, self.uid.as_str()));
+                let mut ownership = tags::of_part(self.cluster, self.address);
+                ownership.push(tags::tag(tags::UID, self.uid.as_str()));
                 let request = acts
                     .create_snapshot()
                     .volume_id(self.volume.as_str())
                     .description(format!("{} of the cluster {}, by Kit", self.address, self.cluster))
-                    .tag_specifications(tags::specification(ResourceType::Snapshot, marks));
+                    .tag_specifications(tags::specification(ResourceType::Snapshot, ownership));
                 sent(call, request.send()).await?.start_time().and_then(wall_ms)
             }
         };

@@ -76,13 +76,13 @@ pub(crate) fn has_machines(fields: &Properties) -> bool {
 }
 
 /// Returns the ownership tags for `marks`, with the hash of the request.
-pub(crate) fn of_marks(cluster: &str, marks: &OwnershipTags, request: &ContentHash) -> Vec<Tag> {
-    let mut tags = of_part(cluster, &marks.address);
+pub(crate) fn of_ownership(cluster: &str, ownership: &OwnershipTags, request: &ContentHash) -> Vec<Tag> {
+    let mut tags = of_part(cluster, &ownership.address);
     tags.extend([
-        tag(UID, marks.uid.as_str()),
-        tag(GENERATION, marks.generation.to_string()),
-        tag(CONTENT, marks.content.as_str()),
-        tag(TOKEN, marks.token.as_str()),
+        tag(UID, ownership.uid.as_str()),
+        tag(GENERATION, ownership.generation.to_string()),
+        tag(CONTENT, ownership.content.as_str()),
+        tag(TOKEN, ownership.token.as_str()),
         tag(REQUEST, request.as_str()),
     ]);
     tags
@@ -106,7 +106,7 @@ pub(crate) fn by_name(tags: &[Tag]) -> Tags {
 }
 
 /// Reads the ownership tags of a resource of `uid`. None if it belongs to another cluster, or a tag is missing or invalid.
-pub(crate) fn marks(tags: &Tags, uid: &ClusterUid) -> Option<OwnershipTags> {
+pub(crate) fn ownership(tags: &Tags, uid: &ClusterUid) -> Option<OwnershipTags> {
     let text = |name: &str| tags.get(name).map(String::as_str);
     if text(UID) != Some(uid.as_str()) {
         return None;
@@ -155,20 +155,20 @@ mod tests {
 
     #[test]
     fn marks_are_read_as_they_were_written() {
-        let marks_written = OwnershipTags {
+        let ownership_written = OwnershipTags {
             uid: "u".into(),
             address: "managers.m1".into(),
             generation: Generation(7),
             content: "c".into(),
             token: "t".into(),
         };
-        let tags = by_name(&of_marks("demo", &marks_written, &"r".into()));
+        let tags = by_name(&of_ownership("demo", &ownership_written, &"r".into()));
         assert_eq!(tags.len(), 8, "std/aws leaves room for so many among the 50 that EC2 takes");
-        assert_eq!(marks(&tags, &"u".into()), Some(marks_written));
-        assert_eq!(marks(&tags, &"v".into()), None);
+        assert_eq!(ownership(&tags, &"u".into()), Some(ownership_written));
+        assert_eq!(ownership(&tags, &"v".into()), None);
         assert_eq!(tags[CLUSTER], "demo");
         let parts = by_name(&of_part("demo", &"managers.m1".into()));
-        assert_eq!(marks(&parts, &"u".into()), None, "a machine's own disk is no volume");
+        assert_eq!(ownership(&parts, &"u".into()), None, "a machine's own disk is no volume");
     }
 
     #[test]

@@ -12,7 +12,7 @@ use kit_model::{
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, refused};
-use crate::guarded::{Admitted, answered, done};
+use crate::guarded::{Admitted, done, send_request};
 use crate::listing::{filter, is_going, state};
 use crate::references::{Known, int, text};
 use crate::tags::{self, Tags};
@@ -36,7 +36,7 @@ pub(crate) struct OfMember {
 }
 
 /// Inputs for creating a volume.
-pub(crate) struct Making<'a> {
+pub(crate) struct Creation<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) known: &'a Known,
     pub(crate) cluster: &'a str,
@@ -52,14 +52,14 @@ pub(crate) struct Making<'a> {
     pub(crate) token: &'a Token,
 }
 
-impl Making<'_> {
-    pub(crate) async fn make(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+impl Creation<'_> {
+    pub(crate) async fn run(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let (of, machine) = ((self.cluster, self.uid), &self.machine.properties);
         let subnets = self.known.subnets_for(self.connection, of, machine, self.ip).await?;
         // Without an IP address, members are distributed over the zones by their names.
         let number = self.address.as_str().bytes().map(usize::from).sum::<usize>() % subnets.len();
         let zone = subnets[number].zone.as_str();
-        let (marks, request) = marks(self.uid, self.address, self.generation, self.properties, self.token);
+        let (ownership, request) = ownership(self.uid, self.address, self.generation, self.properties, self.token);
         let kind = text(self.properties, "type").unwrap_or("gp3");
         let encrypted = !matches!(self.properties.get("encrypted"), Some(Value::Bool(false)));
         let create = self
@@ -78,9 +78,9 @@ impl Making<'_> {
             .set_kms_key_id(text(self.properties, "kms_key").map(str::to_owned))
             .tag_specifications(tags::specification(
                 ResourceType::Volume,
-                tags::of_marks(self.cluster, &marks, &request),
+                tags::of_ownership(self.cluster, &ownership, &request),
             ));
-        match answered(call, create.send()).await? {
+        match send_request(call, create.send()).await? {
             Ok(_) => Ok(()),
             Err(failure) => Err(failure.into_outcome()),
         }
@@ -95,7 +95,7 @@ fn gib_in(properties: &Properties) -> Result<i32, Outcome> {
 }
 
 /// Returns the ownership tags of a volume, and the hash of its request.
-pub(crate) fn marks(
+pub(crate) fn ownership(
     uid: &ClusterUid,
     address: &Address,
     generation: Generation,
@@ -103,14 +103,14 @@ pub(crate) fn marks(
     token: &Token,
 ) -> (OwnershipTags, ContentHash) {
     let fields = serde_json::to_vec(properties).unwrap_or_default();
-    let marks = OwnershipTags {
+    let ownership = OwnershipTags {
         uid: uid.clone(),
         address: address.clone(),
         generation,
         content: ContentHash::of(&[&fields]),
         token: token.clone(),
     };
-    (marks, ContentHash::of(&[address.as_str().as_bytes(), &generation.0.to_be_bytes(), &fields]))
+    (ownership, ContentHash::of(&[address.as_str().as_bytes(), &generation.0.to_be_bytes(), &fields]))
 }
 
 /// Converts bytes to GiB, rounded up.
@@ -149,7 +149,7 @@ pub(crate) async fn of_member(
 fn first_kept(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<OfMember> {
     let kept = volumes.iter().filter_map(|volume| {
         let tags: Tags = tags::by_name(volume.tags());
-        let ours = tags::marks(&tags, uid).is_some() && !tags.contains_key(tags::RETIRED) && !is_going(volume);
+        let ours = tags::ownership(&tags, uid).is_some() && !tags.contains_key(tags::RETIRED) && !is_going(volume);
         let id = VolumeId::from(volume.volume_id()?);
         let bytes = u64::try_from(volume.size().unwrap_or_default()).unwrap_or_default() * GIB;
         let zone = volume.availability_zone().unwrap_or_default().to_owned();
@@ -170,7 +170,7 @@ impl Connection {
     ) -> Result<(), Outcome> {
         let device = if address.owner().is_some() { DATA_DEVICE } else { DEVICE };
         let attach = self.acts.attach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).device(device);
-        match answered(call, attach.send()).await? {
+        match send_request(call, attach.send()).await? {
             Ok(_) => Ok(()),
             // An earlier attempt may have attached it to this machine.
             Err(failure) if failure.is("VolumeInUse") => match self.holders(volume).await {
@@ -259,7 +259,7 @@ impl Connection {
             ));
         }
         let detach = self.acts.detach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).force(true);
-        match answered(call, detach.send()).await? {
+        match send_request(call, detach.send()).await? {
             Ok(_) => Ok(()),
             Err(failure) => Err(failure.into_outcome()),
         }
@@ -302,12 +302,12 @@ impl Connection {
             Err(failure) if failure.is_not_found() => return Err(none()),
             Err(failure) => return Err(failure.into_provider()),
         };
-        let ours = answer.volumes().iter().any(|there| tags::marks(&tags::by_name(there.tags()), uid).is_some());
+        let ours = answer.volumes().iter().any(|there| tags::ownership(&tags::by_name(there.tags()), uid).is_some());
         if !ours {
             return Err(none());
         }
         let delete = self.acts.delete_volume().volume_id(volume.as_str()).send();
-        match answered(call, delete).await.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
+        match send_request(call, delete).await.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() => Ok(()),
             Err(failure) => Err(failure.into_provider()),
@@ -342,8 +342,8 @@ mod tests {
         let uid = ClusterUid::from("u");
         let volume = |id: &str, state: &str| {
             let (address, properties, token) = ("a".into(), Properties::new(), "t".into());
-            let (marks, request) = marks(&uid, &address, Generation(0), &properties, &token);
-            let tags = tags::of_marks("demo", &marks, &request);
+            let (ownership, request) = ownership(&uid, &address, Generation(0), &properties, &token);
+            let tags = tags::of_ownership("demo", &ownership, &request);
             ec2::Volume::builder().volume_id(id).state(state.into()).set_tags(Some(tags)).build()
         };
         let found = first_kept(&[volume("vol-1", "deleting"), volume("vol-2", "available")], &uid);

@@ -162,7 +162,7 @@ async fn adopted_machine_belongs_to_member() {
     let seen = world.list().await;
     let b = Address::from("b.m1");
     let [its] = &seen.machines_of(&b).collect::<Vec<_>>()[..] else { panic!("{seen:#?}") };
-    assert!(its.id.as_str() == machine && Some(&its.marks.content) == spec.content_of(&b), "{its:#?}");
+    assert!(its.id.as_str() == machine && Some(&its.ownership.content) == spec.content_of(&b), "{its:#?}");
     let holder = seen.volume_of(&b).and_then(|volume| volume.holder()).map(|held| held.machine.to_string());
     assert_eq!((holder, seen.unmanaged.len(), seen.complete), (Some(machine.clone()), 0, true), "{seen:#?}");
     end_by_hand(&machine);

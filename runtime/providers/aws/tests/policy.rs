@@ -110,12 +110,12 @@ async fn managers_policy_matches_calls() {
     let load_balancer = world.add_load_balancer().await;
     spec.resources
         .push(kit_model::ResourceSpec { instance: world.load_balancer("a", "[]"), ..spec.resources[0].clone() });
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ready_anchor(&spec).await.expect("ready");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.ready_claim(&spec).await.expect("ready");
     // A new provider, like in another process, without the cache of the operator's.
     world.provider = provider_of(&world.cluster);
     lab("calls-clear", None);
-    world.provider.anchor(&world.cluster).await.expect("asked").expect("there");
+    world.provider.cluster_claim(&world.cluster).await.expect("asked").expect("there");
     let volume = life_of_a_member(&world, "managers.m1").await;
     done(&world, Action::MarkFormed { volume: volume.clone() }).await;
     for _ in 0..2 {
@@ -137,7 +137,7 @@ async fn managers_policy_matches_calls() {
     done(&world, Action::CreateMachine(Arc::new(request))).await;
     in_state(&world, &"workers.2".into(), MachineState::Running).await;
     assert_eq!(asked_for(), allowed(&of_managers(&spec)));
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }
 
 #[tokio::test]
@@ -153,8 +153,8 @@ async fn operator_policy_matches_calls() {
     let mut things = world.network();
     things.push(("entry".into(), world.interface(2, &elastic_ip)));
     lab("calls-clear", None);
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ready_anchor(&spec(&world)).await.expect("ready");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.ready_claim(&spec(&world)).await.expect("ready");
     assert_eq!(asked_for(), allowed(&of_administrator(&spec(&world))));
     lab("calls-clear", None);
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
@@ -166,7 +166,7 @@ async fn operator_policy_matches_calls() {
     };
     let asked = tokio::task::spawn_blocking(move || AwsSource.look_up(&question)).await;
     asked.expect("asked").expect("an image");
-    world.provider.ready_anchor(&spec(&world)).await.expect("ready");
+    world.provider.ready_claim(&spec(&world)).await.expect("ready");
     for (address, described) in &things {
         done(&world, create(&world.uid, address, Arc::clone(described))).await;
     }
@@ -200,7 +200,7 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
     for (address, _) in things.iter().rev() {
         world.provider.remove_resource(&world.uid, address).await.expect("removed");
     }
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     adopted.provider.remove_resource(&adopted.uid, &"net.vpc".into()).await.expect("released");
     let resources = things.into_iter().map(|(address, described)| Resource {
         address: address.to_string(),
@@ -246,11 +246,11 @@ async fn importer_policy_matches_calls() {
     let Some(world) = world::empty_world() else { return };
     let [vpc, lan, way] = world::network_by_hand(&world);
     let volume = world::volume_by_hand(&lan, 1);
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     lab("calls-clear", None);
     let names = ["net.vpc", "net.lan", "net.gateway", "a.m1"];
     let things: Adoptions = names.map(Address::from).into_iter().zip([vpc, lan, way, volume]).collect();
-    provider_of(&world.cluster).anchor(&world.cluster).await.expect("asked").expect("there");
+    provider_of(&world.cluster).cluster_claim(&world.cluster).await.expect("asked").expect("there");
     world.provider.look_at(None, &spec(&world), &things).await.expect("they match");
     world.provider.adopt(&world.uid, &spec(&world), &things).await.expect("adopted");
     let calls = asked_for();
@@ -272,14 +272,15 @@ async fn importer_policy_matches_calls() {
     let things: Vec<(Address, String)> = things.into_iter().collect();
     let policy = of_importer(&spec(&world), &things).expect("a policy");
     assert_eq!(calls, allowed(&policy));
-    let marks = policy["Statement"].as_array().expect("statements").iter();
-    let marks = marks.filter(|statement| statement["Action"] == "ec2:CreateTags").map(|marks| &marks["Resource"]);
+    let ownership = policy["Statement"].as_array().expect("statements").iter();
+    let ownership =
+        ownership.filter(|statement| statement["Action"] == "ec2:CreateTags").map(|ownership| &ownership["Resource"]);
     let ids = things.iter().map(|(_, id)| id.as_str());
-    assert!(marks.flat_map(|arns| arns.as_array().expect("ARNs")).zip(ids).all(|(arn, id)| {
+    assert!(ownership.flat_map(|arns| arns.as_array().expect("ARNs")).zip(ids).all(|(arn, id)| {
         arn.as_str().is_some_and(|arn| arn.starts_with("arn:aws:ec2:us-east-1:") && arn.ends_with(id))
     }));
     let machine = [("b.m1".into(), machine[0].clone())];
     let why = of_importer(&spec(&world), &machine).expect_err("the volume needs a permission, too");
     assert!(why.contains("b.m1=vol-"), "{why}");
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }

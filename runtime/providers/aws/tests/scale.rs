@@ -43,7 +43,7 @@ fn calls() -> Vec<String> {
     calls.iter().filter_map(|call| call["action"].as_str().map(str::to_owned)).collect()
 }
 
-async fn look(world: &World, uid: &ClusterUid) -> Look {
+async fn observe(world: &World, uid: &ClusterUid) -> Look {
     calls();
     let (began, used) = (Instant::now(), cpu());
     let inventory = world.provider.list(uid, &[world.ip(1)]).await.expect("a listing");
@@ -84,16 +84,16 @@ async fn scaling_takes_one_call_per_machine() {
     let most = 20;
     let make = |slot| Action::CreateMachine(Arc::new(world.request(&format!("workers.{slot}"), 1, None)));
     all(&world, (1..=4).map(make).collect()).await;
-    assert_eq!(look(&world, &world.uid).await.inventory.machines.len(), 4);
+    assert_eq!(observe(&world, &world.uid).await.inventory.machines.len(), 4);
 
     all(&world, (5..=most).map(make).collect()).await;
     let made = calls();
     assert!(made.len() == most - 4 && made.iter().all(|call| call == "RunInstances"), "{} calls", made.len());
 
-    let seen = look(&world, &world.uid).await;
+    let seen = observe(&world, &world.uid).await;
     assert_eq!((seen.inventory.machines.len(), seen.calls), (most, 4));
 
-    let is_surplus = |machine: &&Machine| machine.marks.address.slot().is_some_and(|slot| slot > 4);
+    let is_surplus = |machine: &&Machine| machine.ownership.address.slot().is_some_and(|slot| slot > 4);
     let end = |machine: &Machine| Action::TerminateMachine { machine: machine.id.clone() };
     all(&world, seen.inventory.machines.iter().filter(is_surplus).map(end).collect()).await;
     let ended = calls();
@@ -111,7 +111,7 @@ async fn listing_takes_one_call_per_thousand_machines() {
     let _turn = TURN.lock().await;
     let Some(world) = world::world().await else { return };
     for (machines, most) in [(1_000, 4), (10_000, 13)] {
-        let seen = look(&world, &ClusterUid::new(format!("many-{machines}"))).await;
+        let seen = observe(&world, &ClusterUid::new(format!("many-{machines}"))).await;
         let found: BTreeSet<_> = seen.inventory.machines.iter().map(|machine| &machine.id).collect();
         assert!(seen.inventory.complete && found.len() == machines, "{} machines", found.len());
         assert!(seen.calls <= most, "{} calls", seen.calls);

@@ -14,10 +14,10 @@ impl<'a> Admitted<'a> {
         Self { admission, changed: false }
     }
 
-    /// Asks the gate, right before a request is sent.
+    /// Asks the lease guard, right before a request is sent.
     ///
     /// # Errors
-    /// If the gate refuses: `NotSent` for the first request of the call, `Unknown` for a later one.
+    /// If the lease guard refuses: `NotSent` for the first request of the call, `Unknown` for a later one.
     pub(crate) fn ask(&mut self) -> Result<(), Outcome> {
         match (self.admission)() {
             Ok(()) => {

@@ -14,7 +14,7 @@ use crate::provider::DockerProvider;
 const SILENCE: Duration = Duration::from_secs(120);
 
 /// Timeout for pulling an image: a large one over a slow connection.
-const PATIENCE: Duration = Duration::from_secs(3600);
+const TIME_LIMIT: Duration = Duration::from_secs(3600);
 
 impl DockerProvider {
     /// Returns true if Docker has this image.
@@ -30,9 +30,9 @@ impl DockerProvider {
     /// # Errors
     /// If Docker cannot pull it; the reason.
     pub async fn fetch_image(&self, image: &str) -> Result<(), String> {
-        match timeout(PATIENCE, self.engine().fetch_image(image)).await {
+        match timeout(TIME_LIMIT, self.engine().fetch_image(image)).await {
             Ok(done) => done,
-            Err(_) => Err(format!("not finished within {} min", PATIENCE.as_secs() / 60)),
+            Err(_) => Err(format!("not finished within {} min", TIME_LIMIT.as_secs() / 60)),
         }
     }
 }

@@ -38,13 +38,13 @@ pub(crate) const OF: &str = "kit.of";
 pub(crate) const AT_S: &str = "kit.at_s";
 
 /// Returns the ownership labels for `marks`, with the hash of the request.
-pub(crate) fn of_marks(marks: &OwnershipTags, request: &ContentHash) -> Labels {
+pub(crate) fn of_ownership(ownership: &OwnershipTags, request: &ContentHash) -> Labels {
     [
-        (UID, marks.uid.to_string()),
-        (ADDRESS, marks.address.to_string()),
-        (GENERATION, marks.generation.to_string()),
-        (CONTENT, marks.content.to_string()),
-        (TOKEN, marks.token.to_string()),
+        (UID, ownership.uid.to_string()),
+        (ADDRESS, ownership.address.to_string()),
+        (GENERATION, ownership.generation.to_string()),
+        (CONTENT, ownership.content.to_string()),
+        (TOKEN, ownership.token.to_string()),
         (REQUEST, request.to_string()),
     ]
     .into_iter()
@@ -53,7 +53,7 @@ pub(crate) fn of_marks(marks: &OwnershipTags, request: &ContentHash) -> Labels {
 }
 
 /// Reads the ownership labels of `uid`. None if they belong to another cluster, or one is missing or invalid.
-pub(crate) fn marks(labels: &Labels, uid: &ClusterUid) -> Option<OwnershipTags> {
+pub(crate) fn ownership(labels: &Labels, uid: &ClusterUid) -> Option<OwnershipTags> {
     let text = |name: &str| labels.get(name).map(String::as_str);
     if text(UID) != Some(uid.as_str()) {
         return None;

@@ -42,7 +42,7 @@ fn inventory(
         // The record is written before the container is removed. While the container exists, its own state counts.
         if !machines.iter().any(|machine| machine.id == ended.machine) {
             let state = MachineState::Terminated;
-            machines.push(Machine { id: ended.machine, marks: ended.marks, state, ip: ended.ip });
+            machines.push(Machine { id: ended.machine, ownership: ended.ownership, state, ip: ended.ip });
         }
     }
     machines.sort_by(|a, b| a.id.cmp(&b.id));
@@ -56,7 +56,7 @@ fn inventory(
             };
             Some(Volume {
                 id: VolumeId::from(volume.name.as_str()),
-                marks: labels::marks(&volume.labels, uid)?,
+                ownership: labels::ownership(&volume.labels, uid)?,
                 state,
                 formed: records::says(volumes, FORMED, &volume.name),
             })
@@ -67,9 +67,9 @@ fn inventory(
     let mut resources: Vec<LiveResource> = networks
         .iter()
         .filter_map(|network| {
-            let marks = labels::marks(network.labels.as_ref()?, uid)?;
+            let ownership = labels::ownership(network.labels.as_ref()?, uid)?;
             let id = ResourceId::from(network.name.as_deref()?);
-            Some(LiveResource { id, address: marks.address, content: marks.content, ready: true })
+            Some(LiveResource { id, address: ownership.address, content: ownership.content, ready: true })
         })
         .collect();
     resources.sort_by(|a, b| a.address.cmp(&b.address));
@@ -94,7 +94,7 @@ fn inventory(
 
 /// Converts a container to a machine. None if it does not belong to the cluster.
 fn machine(container: &ContainerSummary, uid: &ClusterUid) -> Option<Machine> {
-    let marks = labels::marks(container.labels.as_ref()?, uid)?;
+    let ownership = labels::ownership(container.labels.as_ref()?, uid)?;
     let state = match container.state {
         // A paused container keeps its IP address and volume.
         Some(State::RUNNING | State::PAUSED) => MachineState::Running,
@@ -106,7 +106,7 @@ fn machine(container: &ContainerSummary, uid: &ClusterUid) -> Option<Machine> {
         Some(State::DEAD) => MachineState::Terminated,
         _ => MachineState::Unknown,
     };
-    Some(Machine { id: machine_id(container.id.as_deref()), marks, state, ip: asked_ip(container) })
+    Some(Machine { id: machine_id(container.id.as_deref()), ownership, state, ip: asked_ip(container) })
 }
 
 /// Returns the IP address with which a machine of the cluster was created.
@@ -129,7 +129,7 @@ pub(crate) fn known_ips(containers: &[ContainerSummary]) -> impl Iterator<Item =
 /// Returns the container outside the cluster that uses `ip`.
 pub(crate) fn other(containers: &[ContainerSummary], uid: &ClusterUid, ip: IpAddr) -> Option<UnmanagedResource> {
     let foreign = |container: &&ContainerSummary| {
-        container.labels.as_ref().is_none_or(|labels| labels::marks(labels, uid).is_none())
+        container.labels.as_ref().is_none_or(|labels| labels::ownership(labels, uid).is_none())
     };
     let holder = containers.iter().filter(foreign).find(|container| held_ips(container).any(|held| held == ip))?;
     Some(UnmanagedResource { ip, what: what(holder) })

@@ -54,7 +54,7 @@ fn host_socket(containers: &[ContainerSummary]) -> Option<PathBuf> {
 }
 
 /// Inputs for creating a machine.
-pub(crate) struct Making<'a> {
+pub(crate) struct Creation<'a> {
     pub(crate) uid: &'a ClusterUid,
     pub(crate) request: &'a MachineRequest,
     pub(crate) given: Given<'a>,
@@ -79,47 +79,46 @@ enum Start {
 }
 
 impl Engine {
-    pub(crate) async fn create_machine(&self, making: &Making<'_>, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        let Making { uid, request, .. } = making;
+    pub(crate) async fn create_machine(&self, creation: &Creation<'_>, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+        let Creation { uid, request, .. } = creation;
         let fields = fields_of(request).map_err(Outcome::Refused)?;
         let setup = match fields.setup {
             Some(script) => Some(self.resolved(uid, script).await?),
             None => None,
         };
-        let making = &Making { given: Given { setup: setup.as_deref(), ..making.given }, ..*making };
+        let creation = &Creation { given: Given { setup: setup.as_deref(), ..creation.given }, ..*creation };
         for _ in 0..MAX_CHOICES {
             let containers = self.containers().await.map_err(EngineError::into_outcome)?;
             let made = containers.iter().find(|container| {
-                container
-                    .labels
-                    .as_ref()
-                    .is_some_and(|labels| labels::marks(labels, uid).is_some_and(|marks| marks.token == request.token))
+                container.labels.as_ref().is_some_and(|labels| {
+                    labels::ownership(labels, uid).is_some_and(|ownership| ownership.token == request.token)
+                })
             });
             if let Some(made) = made {
                 let labels = made.labels.clone().unwrap_or_default();
                 same_request(&labels, request)?;
                 let id = machine_id(made.id.as_deref());
-                return self.finish(&id, making, call).await;
+                return self.finish(&id, creation, call).await;
             }
             if self.is_ended(uid, request).await? {
                 // The machine was created and terminated since: the same answer as that of the first call.
                 return Ok(());
             }
             let socket = host_socket(&containers);
-            let making = &Making { host_socket: making.host_socket.or(socket.as_deref()), ..*making };
+            let creation = &Creation { host_socket: creation.host_socket.or(socket.as_deref()), ..*creation };
             let network = self.network_of(uid, fields.network).await?;
             let volume = if request.boot.has_volume { Some(self.volume_for(uid, request).await?) } else { None };
             let (ip, choice) = match request.ip {
                 Some(ip) => {
-                    may_hold(ip, &network, &containers, making)?;
+                    may_hold(ip, &network, &containers, creation)?;
                     (ip, None)
                 }
                 None => {
-                    let choice = free_ip(making, &network, &containers)?;
+                    let choice = free_ip(creation, &network, &containers)?;
                     (choice.ip, Some(choice))
                 }
             };
-            match self.make_at(making, &fields, &network, volume.as_deref(), ip, call).await? {
+            match self.make_at(creation, &fields, &network, volume.as_deref(), ip, call).await? {
                 Start::Done => return Ok(()),
                 Start::AddressInUse if choice.is_some() => {}
                 Start::AddressInUse => return Err(self.address_in_use(uid, ip).await),
@@ -146,18 +145,18 @@ impl Engine {
     /// Creates and starts the container. If its IP address is in use, it never ran and is removed again.
     async fn make_at(
         &self,
-        making: &Making<'_>,
+        creation: &Creation<'_>,
         fields: &Fields<'_>,
         network: &Place,
         volume: Option<&str>,
         ip: IpAddr,
         call: &mut Admitted<'_>,
     ) -> Result<Start, Outcome> {
-        let Making { uid, request, .. } = making;
+        let Creation { uid, request, .. } = creation;
         let name = names::machine(uid, &request.address);
         let booting = self.booting(fields.image).await.map_err(EngineError::into_outcome)?;
         let booting = booting.ok_or_else(|| no_such_image(fields.image))?;
-        let mut body = body(making, fields, network, volume, ip);
+        let mut body = body(creation, fields, network, volume, ip);
         booting.arrange(&mut body);
         let made = loop {
             let options = CreateContainerOptionsBuilder::new().name(&name).build();
@@ -176,7 +175,7 @@ impl Engine {
         };
         let id = match made {
             Ok(made) => machine_id(Some(&made.id)),
-            Err(EngineError::Answered(409, _)) => return self.name_in_use(&name, making, call).await,
+            Err(EngineError::Answered(409, _)) => return self.name_in_use(&name, creation, call).await,
             Err(EngineError::Answered(404, _)) => return Err(no_such_image(fields.image)),
             Err(error) => return Err(error.into_outcome()),
         };
@@ -186,7 +185,7 @@ impl Engine {
             self.take_back(&id).await.map_err(EngineError::into_outcome)?;
             return Ok(Start::Done);
         }
-        match self.start(&id, &request.boot, making.given, call).await {
+        match self.start(&id, &request.boot, creation.given, call).await {
             Ok(Start::AddressInUse) => {
                 call.ask()?;
                 let taken_back = self.take_back(&id).await.map_err(EngineError::into_outcome)?;
@@ -205,7 +204,12 @@ impl Engine {
     }
 
     /// Outcome if the name of the member's container is in use.
-    async fn name_in_use(&self, name: &str, making: &Making<'_>, call: &mut Admitted<'_>) -> Result<Start, Outcome> {
+    async fn name_in_use(
+        &self,
+        name: &str,
+        creation: &Creation<'_>,
+        call: &mut Admitted<'_>,
+    ) -> Result<Start, Outcome> {
         let Some(there) = self.container(name).await.map_err(EngineError::into_outcome)? else {
             return Err(refused(
                 ErrorClass::NotYet,
@@ -214,16 +218,16 @@ impl Engine {
             ));
         };
         let labels = labels_of(&there);
-        match labels::marks(&labels, making.uid) {
-            Some(marks) if marks.token == making.request.token => {
-                same_request(&labels, making.request)?;
+        match labels::ownership(&labels, creation.uid) {
+            Some(ownership) if ownership.token == creation.request.token => {
+                same_request(&labels, creation.request)?;
                 let id = machine_id(there.id.as_deref());
-                self.finish(&id, making, call).await.map(|()| Start::Done)
+                self.finish(&id, creation, call).await.map(|()| Start::Done)
             }
-            Some(marks) => Err(refused(
+            Some(ownership) => Err(refused(
                 ErrorClass::Conflict,
                 "MachineExists",
-                format!("{} already has container {}", marks.address, machine_id(there.id.as_deref())),
+                format!("{} already has container {}", ownership.address, machine_id(there.id.as_deref())),
             )),
             None => Err(refused(
                 ErrorClass::Conflict,
@@ -234,14 +238,14 @@ impl Engine {
     }
 
     /// Starts a container that an earlier call with the same token created.
-    async fn finish(&self, id: &MachineId, making: &Making<'_>, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn finish(&self, id: &MachineId, creation: &Creation<'_>, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let Some(there) = self.container(id.as_str()).await.map_err(EngineError::into_outcome)? else { return Ok(()) };
         if status(&there) != Some(State::CREATED) {
             return Ok(());
         }
-        match self.start(id, &making.request.boot, making.given, call).await? {
+        match self.start(id, &creation.request.boot, creation.given, call).await? {
             Start::Done => Ok(()),
-            Start::AddressInUse => Err(self.address_of_in_use(&there, making.uid).await),
+            Start::AddressInUse => Err(self.address_of_in_use(&there, creation.uid).await),
         }
     }
 
@@ -392,9 +396,9 @@ impl Engine {
             return Ok(());
         };
         let labels = labels_of(&there);
-        let marks = ours(&there, &labels, uid, machine)?;
+        let ownership = ours(&there, &labels, uid, machine)?;
         call.ask()?;
-        self.note_ended(machine, &marks, &labels).await.map_err(EngineError::into_outcome)?;
+        self.note_ended(machine, &ownership, &labels).await.map_err(EngineError::into_outcome)?;
         call.ask()?;
         self.remove_container(machine, true).await.map_err(EngineError::into_outcome)?;
         self.forget_ended(uid, call).await;
@@ -436,7 +440,7 @@ impl Engine {
     /// True if the machine with the request's token was terminated.
     async fn is_ended(&self, uid: &ClusterUid, request: &MachineRequest) -> Result<bool, Outcome> {
         let volumes = self.volumes(uid).await.map_err(EngineError::into_outcome)?;
-        let ended = records::ended(&volumes, uid).find(|ended| ended.marks.token == request.token);
+        let ended = records::ended(&volumes, uid).find(|ended| ended.ownership.token == request.token);
         match ended {
             None => Ok(false),
             Some(ended) if ended.request == request.request.as_str() => Ok(true),
@@ -498,25 +502,25 @@ impl Engine {
 }
 
 fn body(
-    making: &Making<'_>,
+    creation: &Creation<'_>,
     fields: &Fields<'_>,
     network: &Place,
     volume: Option<&str>,
     ip: IpAddr,
 ) -> ContainerCreateBody {
-    let request = making.request;
-    let marks = OwnershipTags {
-        uid: making.uid.clone(),
+    let request = creation.request;
+    let ownership = OwnershipTags {
+        uid: creation.uid.clone(),
         address: request.address.clone(),
         generation: request.generation,
         content: request.content.clone(),
         token: request.token.clone(),
     };
     let mut labels = fields.labels.clone();
-    labels.extend(labels::of_marks(&marks, &request.request));
+    labels.extend(labels::of_ownership(&ownership, &request.request));
     labels.insert(labels::IP.to_owned(), ip.to_string());
     labels.insert(labels::BOOT.to_owned(), serde_json::to_string(&request.boot).unwrap_or_default());
-    labels.extend(making.given.setup.map(|script| (labels::SETUP.to_owned(), script.to_owned())));
+    labels.extend(creation.given.setup.map(|script| (labels::SETUP.to_owned(), script.to_owned())));
     let mount = |typ, source: String, target: &str| Mount {
         typ: Some(typ),
         source: Some(source),
@@ -532,7 +536,7 @@ fn body(
     }));
     if request.boot.manager {
         // Managers create machines. Workers cannot reach the Docker Engine on which they run.
-        let socket = making.host_socket.map(|socket| socket.display().to_string());
+        let socket = creation.host_socket.map(|socket| socket.display().to_string());
         mounts.extend(socket.map(|socket| mount(MountType::BIND, socket, MACHINE_SOCKET)));
     }
     let mut host = HostConfig {
@@ -605,21 +609,21 @@ fn may_hold(
     ip: IpAddr,
     network: &Place,
     containers: &[bollard::models::ContainerSummary],
-    making: &Making<'_>,
+    creation: &Creation<'_>,
 ) -> Result<(), Outcome> {
     if !matches!(ip, IpAddr::V4(ip) if network.subnet.contains(&ip)) {
         let why = format!("IP address {ip} is outside the subnet {}", network.subnet);
         return Err(refused(ErrorClass::Fatal, "InvalidAddress", why));
     }
-    if let Some(other) = listing::other(containers, making.uid, ip) {
+    if let Some(other) = listing::other(containers, creation.uid, ip) {
         let why = format!("IP address {ip} is in use by {}", other.what);
         return Err(refused(ErrorClass::Conflict, "AddressInUse", why));
     }
     // A stopped machine of the cluster needs its address again when it starts.
     let other = containers.iter().find(|container| {
         let labels = container.labels.as_ref();
-        let marks = labels.and_then(|labels| labels::marks(labels, making.uid));
-        marks.is_some_and(|marks| marks.address != making.request.address)
+        let ownership = labels.and_then(|labels| labels::ownership(labels, creation.uid));
+        ownership.is_some_and(|ownership| ownership.address != creation.request.address)
             && labels.and_then(|labels| labels.get(labels::IP)).is_some_and(|held| *held == ip.to_string())
     });
     match other {
@@ -632,13 +636,13 @@ fn may_hold(
 }
 
 fn free_ip<'a>(
-    making: &Making<'a>,
+    creation: &Creation<'a>,
     network: &Place,
     containers: &[bollard::models::ContainerSummary],
 ) -> Result<Choice<'a>, Outcome> {
     let mut taken: BTreeSet<IpAddr> = listing::known_ips(containers).collect();
-    taken.extend(making.request.pinned.iter().copied());
-    making.chosen.choose(network.subnet, &taken).ok_or_else(|| {
+    taken.extend(creation.request.pinned.iter().copied());
+    creation.chosen.choose(network.subnet, &taken).ok_or_else(|| {
         let why = format!("subnet {} has no free IP address", network.subnet);
         refused(ErrorClass::Capacity, "NoFreeAddress", why)
     })
@@ -662,7 +666,9 @@ fn ours(
     uid: &ClusterUid,
     machine: &MachineId,
 ) -> Result<OwnershipTags, Outcome> {
-    labels::marks(labels, uid).filter(|_| machine_id(there.id.as_deref()) == *machine).ok_or_else(|| no_such(machine))
+    labels::ownership(labels, uid)
+        .filter(|_| machine_id(there.id.as_deref()) == *machine)
+        .ok_or_else(|| no_such(machine))
 }
 
 fn no_such(machine: &MachineId) -> Outcome {

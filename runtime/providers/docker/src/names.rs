@@ -9,7 +9,7 @@ const UID_CHARACTERS: usize = 12;
 const MAX_PLAIN_BYTES: usize = 120;
 
 /// Returns the name of the record that claims the name `cluster`.
-pub(crate) fn anchor(cluster: &str) -> String {
+pub(crate) fn cluster_claim(cluster: &str) -> String {
     format!("kit-anchor-{}", plain(cluster))
 }
 
@@ -88,7 +88,8 @@ mod tests {
         let odd = [machine(&uid, &"nets.a b".into()), machine(&uid, &"nets.a/b".into())];
         assert_ne!(odd[0], odd[1]);
         let long = Address::new("x".repeat(5000));
-        for name in odd.into_iter().chain([volume(&uid, &long, Generation(u64::MAX)), anchor(&"é".repeat(500))]) {
+        for name in odd.into_iter().chain([volume(&uid, &long, Generation(u64::MAX)), cluster_claim(&"é".repeat(500))])
+        {
             assert!(
                 name.len() < 200 && name.chars().all(|letter| letter.is_ascii_graphic() && letter != '/'),
                 "{name}"

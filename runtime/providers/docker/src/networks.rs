@@ -75,7 +75,7 @@ impl Engine {
                 ))
             };
         }
-        let marks = OwnershipTags {
+        let ownership = OwnershipTags {
             uid: uid.clone(),
             address: address.clone(),
             generation: Generation(0),
@@ -93,7 +93,7 @@ impl Engine {
             name: name.clone(),
             driver: Some("bridge".to_owned()),
             ipam: Some(Ipam { config: Some(vec![config]), ..Ipam::default() }),
-            labels: Some(labels::of_marks(&marks, content)),
+            labels: Some(labels::of_ownership(&ownership, content)),
             ..NetworkCreateRequest::default()
         };
         let connection = self.connect().map_err(EngineError::into_outcome)?;
@@ -118,7 +118,7 @@ impl Engine {
         let containers = self.containers().await.map_err(EngineError::into_provider)?;
         let ours = containers
             .iter()
-            .find(|container| container.labels.as_ref().is_some_and(|labels| labels::marks(labels, uid).is_some()));
+            .find(|container| container.labels.as_ref().is_some_and(|labels| labels::ownership(labels, uid).is_some()));
         if ours.is_some() {
             return Err(failed("InUse", format!("{address} still has machines")));
         }

@@ -17,7 +17,7 @@ use rustix::time::{ClockId, clock_gettime};
 use crate::addresses::Chosen;
 use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, machine_id, refused};
-use crate::machines::{Making, labels_of};
+use crate::machines::{Creation, labels_of};
 use crate::records::{FORMED, RETIRED};
 use crate::seed::Given;
 use crate::{labels, names};
@@ -119,14 +119,14 @@ impl DockerProvider {
     /// # Errors
     /// If Docker does not answer.
     pub(crate) async fn standing(&self, cluster: &str, member: &Address) -> Result<Standing, EngineError> {
-        let anchor = self.engine.anchor(cluster).await;
-        let anchor = anchor.map_err(|error| EngineError::Silent(error.to_string()))?;
-        let Some(ClusterClaim { uid }) = anchor else {
+        let cluster_claim = self.engine.cluster_claim(cluster).await;
+        let cluster_claim = cluster_claim.map_err(|error| EngineError::Silent(error.to_string()))?;
+        let Some(ClusterClaim { uid }) = cluster_claim else {
             return Ok(Standing::Down(format!("cluster {cluster} does not exist")));
         };
         let name = names::machine(&uid, member);
         let there = self.engine.container(&name).await?;
-        let ours = |there: &ContainerInspectResponse| labels::marks(&labels_of(there), &uid).is_some();
+        let ours = |there: &ContainerInspectResponse| labels::ownership(&labels_of(there), &uid).is_some();
         let Some(there) = there.filter(ours) else {
             return Ok(Standing::Down("machine not found".to_owned()));
         };
@@ -175,7 +175,7 @@ impl DockerProvider {
         given.as_ref().filter(|(revision, _)| *revision == boot.revision).map(|(_, bytes)| Arc::clone(bytes))
     }
 
-    async fn carry_out(&self, uid: &ClusterUid, action: &Action, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn execute(&self, uid: &ClusterUid, action: &Action, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let engine = &self.engine;
         let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let given = Given { revision: None, secrets: secrets.as_deref(), setup: None, kitc: self.kitc.as_deref() };
@@ -188,14 +188,14 @@ impl DockerProvider {
             }
             Action::CreateMachine(request) => {
                 let revision = self.revision_for(&request.boot);
-                let making = Making {
+                let creation = Creation {
                     uid,
                     request,
                     given: Given { revision: revision.as_deref(), ..given },
                     host_socket: self.host_socket.as_deref(),
                     chosen: &self.chosen,
                 };
-                engine.create_machine(&making, call).await
+                engine.create_machine(&creation, call).await
             }
             Action::StartMachine { machine } => {
                 engine.start_machine(uid, machine, |boot| self.revision_for(boot), given, call).await
@@ -227,16 +227,16 @@ impl DockerProvider {
 
 #[async_trait]
 impl Provider for DockerProvider {
-    async fn anchor(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        self.engine.anchor(cluster).await
+    async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+        self.engine.cluster_claim(cluster).await
     }
 
-    async fn claim_anchor(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
-        self.engine.claim_anchor(cluster, &uid).await
+    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+        self.engine.claim_cluster(cluster, &uid).await
     }
 
-    async fn release_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.engine.release_anchor(cluster, uid).await
+    async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+        self.engine.release_cluster(cluster, uid).await
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
@@ -246,7 +246,7 @@ impl Provider for DockerProvider {
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
         let mut admitted = Admitted::by(admission);
-        match self.carry_out(uid, &call.action, &mut admitted).await {
+        match self.execute(uid, &call.action, &mut admitted).await {
             Ok(()) => Outcome::Done,
             Err(outcome) => outcome,
         }

@@ -24,7 +24,7 @@ const ENDED_KEPT_S: u64 = 3600;
 /// A terminated machine.
 pub(crate) struct Ended {
     pub(crate) machine: MachineId,
-    pub(crate) marks: OwnershipTags,
+    pub(crate) ownership: OwnershipTags,
     pub(crate) request: String,
     pub(crate) ip: Option<std::net::IpAddr>,
 }
@@ -47,7 +47,7 @@ pub(crate) fn ended<'a>(volumes: &'a [EngineVolume], uid: &'a ClusterUid) -> imp
         let text = |name: &str| volume.labels.get(name);
         Some(Ended {
             machine: MachineId::from(text(labels::OF)?.as_str()),
-            marks: labels::marks(&volume.labels, uid)?,
+            ownership: labels::ownership(&volume.labels, uid)?,
             request: text(labels::REQUEST)?.clone(),
             ip: text(labels::IP).and_then(|ip| ip.parse().ok()),
         })
@@ -77,24 +77,25 @@ impl Engine {
         }
     }
 
-    pub(crate) async fn anchor(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        let there = self.volume(&names::anchor(cluster)).await.map_err(EngineError::into_provider)?;
-        there.map(|volume| anchor_in(&volume, cluster)).transpose()
+    pub(crate) async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+        let there = self.volume(&names::cluster_claim(cluster)).await.map_err(EngineError::into_provider)?;
+        there.map(|volume| claim_in(&volume, cluster)).transpose()
     }
 
-    pub(crate) async fn claim_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<ClusterClaim, ProviderError> {
+    pub(crate) async fn claim_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<ClusterClaim, ProviderError> {
         let labels = [(labels::RECORD, ANCHOR), (labels::CLUSTER, cluster), (labels::UID, uid.as_str())];
         let labels = labels.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
-        let there = self.volume_once(&names::anchor(cluster), labels).await.map_err(EngineError::into_provider)?;
-        anchor_in(&there, cluster)
+        let there =
+            self.volume_once(&names::cluster_claim(cluster), labels).await.map_err(EngineError::into_provider)?;
+        claim_in(&there, cluster)
     }
 
-    pub(crate) async fn release_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        match self.anchor(cluster).await? {
+    pub(crate) async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+        match self.cluster_claim(cluster).await? {
             None => return Ok(()),
-            Some(anchor) if anchor.uid == *uid => {}
-            Some(anchor) => {
-                let why = format!("the name {cluster} now belongs to another cluster, {}", anchor.uid);
+            Some(cluster_claim) if cluster_claim.uid == *uid => {}
+            Some(cluster_claim) => {
+                let why = format!("the name {cluster} now belongs to another cluster, {}", cluster_claim.uid);
                 return Err(failed("AnchorConflict", why));
             }
         }
@@ -103,7 +104,7 @@ impl Engine {
         for volume in volumes.iter().filter(|volume| kind(volume) == Some(ENDED)) {
             self.remove_volume_named(&volume.name).await.map_err(EngineError::into_provider)?;
         }
-        self.remove_volume_named(&names::anchor(cluster)).await.map_err(EngineError::into_provider)
+        self.remove_volume_named(&names::cluster_claim(cluster)).await.map_err(EngineError::into_provider)
     }
 
     /// Writes a `record` about `volume`.
@@ -115,7 +116,7 @@ impl Engine {
         call: &mut Admitted<'_>,
     ) -> Result<(), Outcome> {
         let there = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
-        if there.is_none_or(|there| labels::marks(&there.labels, uid).is_none() || kind(&there).is_some()) {
+        if there.is_none_or(|there| labels::ownership(&there.labels, uid).is_none() || kind(&there).is_some()) {
             return Err(crate::volumes::no_such(volume));
         }
         let name = if record == FORMED { names::formed(volume) } else { names::retired(volume) };
@@ -129,7 +130,7 @@ impl Engine {
     pub(crate) async fn note_ended(
         &self,
         machine: &MachineId,
-        marks: &OwnershipTags,
+        ownership: &OwnershipTags,
         labels: &Labels,
     ) -> Result<(), EngineError> {
         let mut labels = labels.clone();
@@ -137,7 +138,7 @@ impl Engine {
         labels.insert(labels::RECORD.to_owned(), ENDED.to_owned());
         labels.insert(labels::OF.to_owned(), machine.to_string());
         labels.insert(labels::AT_S.to_owned(), now_s().to_string());
-        self.volume_once(&names::ended(&marks.uid, machine), labels).await.map(|_| ())
+        self.volume_once(&names::ended(&ownership.uid, machine), labels).await.map(|_| ())
     }
 
     /// Deletes old records of terminated machines.
@@ -155,7 +156,7 @@ impl Engine {
     }
 }
 
-fn anchor_in(volume: &EngineVolume, cluster: &str) -> Result<ClusterClaim, ProviderError> {
+fn claim_in(volume: &EngineVolume, cluster: &str) -> Result<ClusterClaim, ProviderError> {
     let text = |name: &str| volume.labels.get(name).map(String::as_str);
     match (text(labels::RECORD), text(labels::CLUSTER), text(labels::UID)) {
         (Some(ANCHOR), Some(name), Some(uid)) if name == cluster => Ok(ClusterClaim { uid: ClusterUid::from(uid) }),

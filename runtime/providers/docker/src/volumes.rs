@@ -25,7 +25,7 @@ pub(crate) fn holder(containers: &[ContainerSummary], uid: &ClusterUid, volume: 
         container.mounts.iter().flatten().any(|mount| mount.name.as_deref() == Some(volume))
     };
     let ours = |container: &&ContainerSummary| {
-        container.labels.as_ref().is_some_and(|labels| labels::marks(labels, uid).is_some())
+        container.labels.as_ref().is_some_and(|labels| labels::ownership(labels, uid).is_some())
     };
     let runs = |container: &&ContainerSummary| {
         !matches!(
@@ -53,7 +53,7 @@ impl Engine {
         call: &mut Admitted<'_>,
     ) -> Result<(), Outcome> {
         let fields = serde_json::to_vec(properties).unwrap_or_default();
-        let marks = OwnershipTags {
+        let ownership = OwnershipTags {
             uid: uid.clone(),
             address: address.clone(),
             generation,
@@ -81,8 +81,10 @@ impl Engine {
             ));
         }
         call.ask()?;
-        let made =
-            self.volume_once(&name, labels::of_marks(&marks, &request)).await.map_err(EngineError::into_outcome)?;
+        let made = self
+            .volume_once(&name, labels::of_ownership(&ownership, &request))
+            .await
+            .map_err(EngineError::into_outcome)?;
         made_before(&made, &request)
     }
 
@@ -123,7 +125,8 @@ impl Engine {
 
     async fn holder_of(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<Option<MachineId>, Outcome> {
         let there = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
-        if there.is_none_or(|there| labels::marks(&there.labels, uid).is_none() || records::kind(&there).is_some()) {
+        if there.is_none_or(|there| labels::ownership(&there.labels, uid).is_none() || records::kind(&there).is_some())
+        {
             return Err(no_such(volume));
         }
         let containers = self.containers().await.map_err(EngineError::into_outcome)?;
@@ -135,7 +138,7 @@ impl Engine {
         let there = self.volume(volume.as_str()).await.map_err(EngineError::into_provider)?;
         let noted = self.volumes(uid).await.map_err(EngineError::into_provider)?;
         match there {
-            Some(there) if labels::marks(&there.labels, uid).is_some() && records::kind(&there).is_none() => {
+            Some(there) if labels::ownership(&there.labels, uid).is_some() && records::kind(&there).is_none() => {
                 match self.remove_volume_named(volume.as_str()).await {
                     Err(EngineError::Answered(409, message)) => {
                         return Err(failed("VolumeInUse", format!("volume {volume} is in use: {message}")));

@@ -52,7 +52,7 @@ fn manager(world: &World, address: &str, generation: u64, ip: u8) -> MachineRequ
 async fn missing_engine_socket_is_in_the_error() {
     let directory = std::env::temp_dir();
     let provider = provider_at(&format!("unix://{}/kit-no-engine.sock", directory.display()));
-    let error = provider.anchor("demo").await.expect_err("no such socket");
+    let error = provider.cluster_claim("demo").await.expect_err("no such socket");
     assert_eq!(error.code, "Docker");
     assert!(error.message.contains("kit-no-engine.sock: no such socket"), "{}", error.message);
     let action = Action::StartMachine { machine: "0123456789ab".into() };
@@ -272,7 +272,7 @@ async fn concurrent_requests_create_one_machine() {
     assert_eq!(machines[0].state, MachineState::Running);
     // A concurrent request with the same token can be refused for now and repeated. One with another token stays
     // refused.
-    let won = machines[0].marks.token == first.token;
+    let won = machines[0].ownership.token == first.token;
     for (outcome, is_first) in [(a, true), (b, true), (c, false)] {
         match outcome {
             Outcome::Done => assert_eq!(is_first, won),
@@ -305,7 +305,7 @@ async fn interrupted_creation_is_completed() {
         let gate = || if asked.fetch_add(1, Ordering::SeqCst) == 0 { Ok(()) } else { Err("it is over".to_owned()) };
         let outcome = world.provider.send(&world.uid, &call, &gate).await;
         assert!(matches!(&outcome, Outcome::Unknown(why) if why.contains("it is over")), "{outcome:?}");
-        let made = world.list().await.machines.into_iter().find(|made| made.marks.address == request.address);
+        let made = world.list().await.machines.into_iter().find(|made| made.ownership.address == request.address);
         let made = made.expect("a container");
         assert_eq!(made.state, MachineState::Stopped);
         let next = match number {
@@ -390,13 +390,13 @@ async fn lost_volume_is_not_recreated() {
     // A new generation is a different volume.
     assert_eq!(world.call(create_volume(&world, "managers.m1", 7)).await, Outcome::Done);
     let made = world.list().await.volumes.remove(0);
-    assert_eq!((made.marks.generation, made.formed), (Generation(7), false));
+    assert_eq!((made.ownership.generation, made.formed), (Generation(7), false));
 }
 
 #[tokio::test]
 async fn manual_removal_leaves_nothing() {
     let Some(world) = engine().await else { return };
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("an anchor");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("an anchor");
     assert_eq!(world.call(create_volume(&world, "managers.m1", 0)).await, Outcome::Done);
     let volume = world.list().await.volumes.remove(0).id;
     assert_eq!(world.call(Action::MarkFormed { volume: volume.clone() }).await, Outcome::Done);
@@ -412,7 +412,7 @@ async fn manual_removal_leaves_nothing() {
     world.provider.remove_volume(&world.uid, &volume).await.expect("removed");
     let error = world.provider.remove_volume(&world.uid, &VolumeId::from("kit-none")).await.expect_err("none");
     assert_eq!(error.code, "NoSuchVolume");
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     let mine = format!("label=kit.uid={}", world.uid);
     for kind in [["volume", "ls"], ["network", "ls"], ["container", "ls"]] {
         let left = world.docker(&[&kind[..], &["-q", "--filter", &mine]].concat());
@@ -443,12 +443,12 @@ async fn memory_and_labels_but_no_reserved_label() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn engine_proxy_connects_to_machine() {
     let Some(world) = engine().await else { return };
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("an anchor");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("an anchor");
     let directory = tempfile::tempdir().expect("a directory");
     let provider = Arc::new(provider_at(&world.host));
-    let door =
+    let proxy =
         EngineProxy::open(&provider, &world.cluster, &"managers.m1".into(), directory.path(), 1).expect("a socket");
-    let through = format!("unix://{}", door.socket().display());
+    let through = format!("unix://{}", proxy.socket().display());
     assert_eq!(world::docker(&through, &["version"]), None, "there is no machine yet");
     assert_eq!(world.call(create_volume(&world, "managers.m1", 0)).await, Outcome::Done);
     let mut request = manager(&world, "managers.m1", 1, 1);
@@ -473,6 +473,6 @@ async fn engine_proxy_connects_to_machine() {
         let answer = answer.await.expect("it ran").expect("an answer");
         assert!(answer.starts_with('{') && answer.ends_with('}'), "{answer}");
     }
-    drop(door);
+    drop(proxy);
     assert_eq!(world::docker(&through, &["version"]), None, "the proxy is closed");
 }

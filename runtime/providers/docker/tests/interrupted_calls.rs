@@ -92,7 +92,7 @@ async fn interrupted_calls_can_be_repeated() {
             finished(&world, Action::StartMachine { machine: live[0].id.clone() }).await;
             live = self::live(&world).await;
         }
-        assert_eq!((live[0].state, live[0].marks.generation), (MachineState::Running, Generation(number)));
+        assert_eq!((live[0].state, live[0].ownership.generation), (MachineState::Running, Generation(number)));
         let terminate = Action::TerminateMachine { machine: live[0].id.clone() };
         cut(&world, terminate.clone(), number * LATER_MS / 2).await;
         finished(&world, terminate).await;

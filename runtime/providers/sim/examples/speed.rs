@@ -30,8 +30,8 @@ fn many_workers(workers: u32) -> String {
     );
     cluster.pass(1_000);
     let via = member(cluster.leader());
-    let head = cluster.cloud.head(&via, cluster.now).expect("readable").expect("a cluster state");
-    let mut next = head.value;
+    let cluster_state = cluster.cloud.cluster_state(&via, cluster.now).expect("readable").expect("a cluster state");
+    let mut next = cluster_state.value;
     next.batches.push(Batch {
         kind: OperationKind::Create,
         group: "workers".to_owned(),
@@ -42,7 +42,7 @@ fn many_workers(workers: u32) -> String {
         request_slot: 1,
         begun_wall_ms: cluster.now,
     });
-    cluster.cloud.update_head(&via, head.version, &next, cluster.now);
+    cluster.cloud.update_state(&via, cluster_state.version, &next, cluster.now);
     let machine = cluster::instance("sim.Machine", &[("network", kit_graph::Value::Ref("wide".to_owned()))]);
     let started = Instant::now();
     for slot in 1..=workers {

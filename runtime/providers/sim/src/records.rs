@@ -68,7 +68,8 @@ pub struct SimMachine {
     /// Cloud ID.
     pub id: MachineId,
     /// Ownership tags.
-    pub marks: OwnershipTags,
+    #[serde(rename = "marks")]
+    pub ownership: OwnershipTags,
     /// IP address.
     pub ip: Option<IpAddr>,
     /// Current state.
@@ -150,7 +151,8 @@ pub struct SimVolume {
     /// Cloud ID.
     pub id: VolumeId,
     /// Ownership tags.
-    pub marks: OwnershipTags,
+    #[serde(rename = "marks")]
+    pub ownership: OwnershipTags,
     /// Current state.
     pub state: SimVolumeState,
     /// Time of the last change of the state.
@@ -177,7 +179,8 @@ pub struct SimVolume {
 pub(crate) struct SimSnapshot {
     pub(crate) volume: VolumeId,
     /// Owner of the volume.
-    pub(crate) marks: OwnershipTags,
+    #[serde(rename = "marks")]
+    pub(crate) ownership: OwnershipTags,
     pub(crate) at_ms: u64,
     pub(crate) disk: Disk,
 }

@@ -169,11 +169,11 @@ fn unmanaged_resource_blocks_an_ip_address() {
 #[test]
 fn first_claim_of_a_cluster_name_wins() {
     let mut cloud = SimCloud::new(exact(), 1);
-    assert_eq!(cloud.claim_anchor("demo", "a".into(), 1).uid, "a".into());
-    assert_eq!(cloud.claim_anchor("demo", "b".into(), 2).uid, "a".into());
-    assert!(cloud.release_anchor("demo", &"b".into(), 3).is_err());
-    assert!(cloud.release_anchor("demo", &"a".into(), 4).is_ok());
-    assert_eq!(cloud.anchor("demo"), None);
+    assert_eq!(cloud.claim_cluster("demo", "a".into(), 1).uid, "a".into());
+    assert_eq!(cloud.claim_cluster("demo", "b".into(), 2).uid, "a".into());
+    assert!(cloud.release_cluster("demo", &"b".into(), 3).is_err());
+    assert!(cloud.release_cluster("demo", &"a".into(), 4).is_ok());
+    assert_eq!(cloud.cluster_claim("demo"), None);
 }
 
 #[test]

@@ -63,8 +63,8 @@ fn changes_are_visible_to_other_processes() {
     let (one, other) = (open(directory.path()), open(directory.path()));
     for number in 0..20 {
         let cluster = format!("c{number}");
-        let claimed = one.with(|cloud| cloud.claim_anchor(&cluster, "a".into(), cloud.now_ms())).expect("written");
-        assert_eq!(other.with(|cloud| cloud.anchor(&cluster)).expect("readable"), Some(claimed));
+        let claimed = one.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms())).expect("written");
+        assert_eq!(other.with(|cloud| cloud.cluster_claim(&cluster)).expect("readable"), Some(claimed));
     }
 }
 
@@ -78,7 +78,7 @@ fn threads_do_not_lose_changes() {
             scope.spawn(move || {
                 for number in 0..25 {
                     let cluster = format!("c{thread}.{number}");
-                    file.with(|cloud| cloud.claim_anchor(&cluster, "a".into(), cloud.now_ms())).expect("written");
+                    file.with(|cloud| cloud.claim_cluster(&cluster, "a".into(), cloud.now_ms())).expect("written");
                 }
             });
         }
@@ -86,7 +86,7 @@ fn threads_do_not_lose_changes() {
     let kept = file
         .with(|cloud| {
             let all = (0..4).flat_map(|thread| (0..25).map(move |number| format!("c{thread}.{number}")));
-            all.filter(|cluster| cloud.anchor(cluster).is_some()).count()
+            all.filter(|cluster| cloud.cluster_claim(cluster).is_some()).count()
         })
         .expect("readable");
     assert_eq!(kept, 100);

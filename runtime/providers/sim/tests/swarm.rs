@@ -28,7 +28,7 @@ fn new_leader_is_elected_after_a_delay() {
     assert_eq!(cluster.cloud.leader(), None);
     let other = member(if first == 1 { 2 } else { 1 });
     assert!(matches!(cluster.cloud.leadership(&other, cluster.now), Leadership::NoLeader(_)));
-    assert!(matches!(cluster.cloud.head(&other, cluster.now), Err(StoreError::Unavailable(_))));
+    assert!(matches!(cluster.cloud.cluster_state(&other, cluster.now), Err(StoreError::Unavailable(_))));
     cluster.pass(2_000);
     assert_ne!(cluster.leader(), first);
     let unknown = cluster.nodes().iter().filter(|node| node.state == NodeState::Unknown).count();
@@ -43,7 +43,7 @@ fn new_leader_is_elected_after_a_delay() {
 fn partitioned_leader_reads_old_state_only() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let old = cluster.leader();
-    let head = cluster.cloud.head(&member(old), cluster.now).unwrap().unwrap();
+    let cluster_state = cluster.cloud.cluster_state(&member(old), cluster.now).unwrap().unwrap();
     cluster.inject(CloudFault::Cut(member(old)));
     cluster.pass(1_000);
     assert_eq!(cluster.cloud.leadership(&member(old), cluster.now), Leadership::Leader);
@@ -56,7 +56,7 @@ fn partitioned_leader_reads_old_state_only() {
     cluster.commit_creation(&member(9), 77);
     assert_ne!(cluster.epoch_at(new), cluster.epoch_at(old));
     assert!(matches!(
-        cluster.cloud.update_head(&member(old), head.version, &head.value, cluster.now),
+        cluster.cloud.update_state(&member(old), cluster_state.version, &cluster_state.value, cluster.now),
         CommitResult::Unknown(_)
     ));
     assert_eq!(cluster.epoch_at(new), 77);
@@ -75,10 +75,10 @@ fn next_leader_may_commit_a_timed_out_write() {
     let mut cluster = TestCluster::with_managers(settings, 3);
     let old = cluster.leader();
     cluster.inject(CloudFault::Cut(member(old)));
-    let mut head = cluster.cloud.head(&member(old), cluster.now).unwrap().unwrap();
-    head.value.epoch.0 = 500;
+    let mut cluster_state = cluster.cloud.cluster_state(&member(old), cluster.now).unwrap().unwrap();
+    cluster_state.value.epoch.0 = 500;
     assert!(matches!(
-        cluster.cloud.update_head(&member(old), head.version, &head.value, cluster.now),
+        cluster.cloud.update_state(&member(old), cluster_state.version, &cluster_state.value, cluster.now),
         CommitResult::Unknown(_)
     ));
     cluster.pass(16_000);
@@ -94,12 +94,12 @@ fn engine_retries_a_timed_out_write_for_a_while() {
         let mut cluster = TestCluster::with_managers(settings, 3);
         let old = cluster.leader();
         cluster.inject(CloudFault::Cut(member(old)));
-        let mut head = cluster.cloud.head(&member(old), cluster.now).unwrap().unwrap();
-        head.value.epoch.0 = 500;
+        let mut cluster_state = cluster.cloud.cluster_state(&member(old), cluster.now).unwrap().unwrap();
+        cluster_state.value.epoch.0 = 500;
         while cluster.cloud.leader().is_none_or(|leader| leader == member(old)) {
             cluster.pass(500);
         }
-        let result = cluster.cloud.update_head(&member(old), head.version, &head.value, cluster.now);
+        let result = cluster.cloud.update_state(&member(old), cluster_state.version, &cluster_state.value, cluster.now);
         assert!(matches!(result, CommitResult::Unknown(_)), "it still claims to lead: {result:?}");
         cluster.pass(wait_ms);
         let new = cluster.leader();
@@ -115,13 +115,18 @@ fn engine_retries_a_timed_out_write_for_a_while() {
 fn stale_version_is_refused() {
     let mut cluster = TestCluster::with_managers(exact(), 3);
     let via = member(cluster.leader());
-    let head = cluster.cloud.head(&via, cluster.now).unwrap().unwrap();
-    let CommitResult::Committed(next) = cluster.cloud.update_head(&via, head.version, &head.value, cluster.now) else {
+    let cluster_state = cluster.cloud.cluster_state(&via, cluster.now).unwrap().unwrap();
+    let CommitResult::Committed(next) =
+        cluster.cloud.update_state(&via, cluster_state.version, &cluster_state.value, cluster.now)
+    else {
         panic!("refused")
     };
-    assert!(next > head.version);
-    assert_eq!(cluster.cloud.update_head(&via, head.version, &head.value, cluster.now), CommitResult::Stale);
-    assert_eq!(cluster.cloud.create_head(&via, &head.value, cluster.now), CommitResult::Stale);
+    assert!(next > cluster_state.version);
+    assert_eq!(
+        cluster.cloud.update_state(&via, cluster_state.version, &cluster_state.value, cluster.now),
+        CommitResult::Stale
+    );
+    assert_eq!(cluster.cloud.create_state(&via, &cluster_state.value, cluster.now), CommitResult::Stale);
 }
 
 #[test]
@@ -184,7 +189,9 @@ fn erased_volume_with_state_is_not_formatted() {
     let findings = cluster.cloud.boot_findings(&leader, cluster.now);
     let found = findings.iter().find(|(address, _)| *address == member(number)).map(|(_, found)| found);
     assert!(matches!(found, Some(BootFinding::Refused(_))), "{findings:?}");
-    assert!(cluster.cloud.volumes().all(|volume| volume.disk.formatted != (volume.marks.address == member(number))));
+    assert!(
+        cluster.cloud.volumes().all(|volume| volume.disk.formatted != (volume.ownership.address == member(number)))
+    );
 }
 
 #[test]

@@ -43,9 +43,9 @@ fn check_surplus(moment: &Moment<'_>, request: &MachineRequest) -> Result<(), St
         return Ok(());
     }
     let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
-    let machines = moment.cloud.machines().filter(|machine| machine.marks.address.group() == address.group());
-    let live = machines.filter(|machine| machine.marks.token != *token && !is_gone(machine.state)).count();
-    let is_repeated = moment.cloud.machines_at(address).any(|machine| machine.marks.token == *token);
+    let machines = moment.cloud.machines().filter(|machine| machine.ownership.address.group() == address.group());
+    let live = machines.filter(|machine| machine.ownership.token != *token && !is_gone(machine.state)).count();
+    let is_repeated = moment.cloud.machines_at(address).any(|machine| machine.ownership.token == *token);
     if live >= wanted as usize && !is_repeated {
         return Err(format!("a machine is created for {address} although its group has {live} of {wanted}"));
     }

@@ -120,6 +120,6 @@ fn is_unmanaged(machine: &MachineId) -> bool {
 impl Moment<'_> {
     /// Returns the member of a machine.
     fn member_of(&self, machine: &MachineId) -> Option<&Address> {
-        self.cloud.machine(machine).map(|machine| &machine.marks.address)
+        self.cloud.machine(machine).map(|machine| &machine.ownership.address)
     }
 }

@@ -27,7 +27,7 @@ fn rival<'a>(moment: &'a Moment<'_>, sent: &SentCall) -> Option<&'a SimMachine> 
             || operation.is_some_and(|operation| operation.pending_termination.contains(&machine.id))
     };
     let mut live = moment.cloud.live_machines_at(&request.address);
-    live.find(|machine| machine.marks.token != request.token && (request.ip.is_some() || !is_leaving(machine)))
+    live.find(|machine| machine.ownership.token != request.token && (request.ip.is_some() || !is_leaving(machine)))
 }
 
 /// Returns the observation that a request is based on.
@@ -76,7 +76,7 @@ pub(super) fn i10(moment: &Moment<'_>) -> Result<(), String> {
         }
     }
     if let Action::CreateVolume { address, token, .. } = &sent.call.action
-        && moment.cloud.volumes_at(address).any(|volume| volume.marks.token != *token)
+        && moment.cloud.volumes_at(address).any(|volume| volume.ownership.token != *token)
     {
         return Err(format!("a second volume is created for {address}, because no listing showed the first one"));
     }
@@ -98,7 +98,7 @@ pub(super) fn second_machine(moment: &Moment<'_>) -> Result<(), String> {
         // I22 checks unknown states.
         Some(MachineState::Unknown) => Ok(()),
         // The new machine of a quorum recovery may not be listed yet. Its IP address prevents a second one.
-        None if !moment.history.generations.values().any(|token| *token == machine.marks.token) => Ok(()),
+        None if !moment.history.generations.values().any(|token| *token == machine.ownership.token) => Ok(()),
         _ => Err(format!(
             "a machine is created for {}, which has {} ({:?})",
             sent.call.address, machine.id, machine.state
@@ -252,7 +252,7 @@ impl Decision<'_> {
         let group = address.group();
         let total = spec.and_then(|spec| spec.groups.get(group)).map_or(0, |group| u64::from(group.count));
         let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
-        let running = machines.filter(|machine| machine.state == MachineState::Running).map(|it| &it.marks.address);
+        let running = machines.filter(|machine| machine.state == MachineState::Running).map(|it| &it.ownership.address);
         let is_paused = |address: &Address| {
             new.failures.get(address).is_some_and(|failures| failures.count >= history.policy.max_failures)
         };

@@ -11,7 +11,7 @@ pub(super) fn i3(moment: &Moment<'_>) -> Result<(), String> {
     match moment.cloud.machine(machine).filter(|holder| !holder.state.is_terminal()) {
         Some(holder) => Err(format!(
             "{volume} is detached by force from {machine} of {}, which is {:?}",
-            holder.marks.address, holder.state
+            holder.ownership.address, holder.state
         )),
         None => Ok(()),
     }
@@ -34,7 +34,7 @@ pub(super) fn i4(moment: &Moment<'_>) -> Result<(), String> {
     };
     let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
     let is_rival = |generation| request.ip.is_some() || generation == request.generation;
-    let live = moment.cloud.live_machines_at(&request.address).filter(|machine| is_rival(machine.marks.generation));
+    let live = moment.cloud.live_machines_at(&request.address).filter(|machine| is_rival(machine.ownership.generation));
     let live: Vec<&str> = live.map(|machine| machine.id.as_str()).collect();
     if live.len() > 1 {
         Err(format!("{} has {} live machines: {}", request.address, live.len(), live.join(", ")))
@@ -58,7 +58,7 @@ pub(super) fn i5(moment: &Moment<'_>) -> Result<(), String> {
             let state = moment.history.epochs.get(&epoch).map(|committed| &committed.state);
             let Some(spec) = state.and_then(|state| moment.history.specs.get(&state.revision)) else { return Ok(()) };
             let mut live = moment.cloud.live_machines_at(&request.address);
-            let Some(machine) = live.find(|machine| machine.marks.token == request.token) else { return Ok(()) };
+            let Some(machine) = live.find(|machine| machine.ownership.token == request.token) else { return Ok(()) };
             let owner = spec.members.values().find(|member| member.ip.is_some() && member.ip == machine.ip);
             match owner.filter(|owner| owner.address != request.address) {
                 Some(owner) => {
@@ -75,11 +75,11 @@ pub(super) fn i6(moment: &Moment<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Action::RetireVolume { volume } = &sent.call.action else { return Ok(()) };
     let Some(found) = moment.cloud.volume(volume) else { return Ok(()) };
-    let owner = &found.marks.address;
+    let owner = &found.ownership.address;
     let is_approval = |approval: &Approval| matches!(approval, Approval::ReplaceVolume(address) | Approval::Restore { address, .. } if address == owner);
     let members = moment.history.state.as_ref().and_then(|state| state.services.get(owner.group()));
     let member = members.zip(owner.within_group()).and_then(|(members, id)| members.get(id));
-    let has_left = member.is_some_and(|member| found.marks.generation < member.since);
+    let has_left = member.is_some_and(|member| found.ownership.generation < member.since);
     if !has_left && !moment.history.state.iter().flat_map(|state| &state.approvals).any(is_approval) {
         return Err(format!("{volume} of {owner} is retired without approval"));
     }
@@ -99,7 +99,7 @@ pub(super) fn i7(moment: &Moment<'_>) -> Result<(), String> {
 pub(super) fn i18(moment: &Moment<'_>) -> Result<(), String> {
     if let Event::Sending(sent) = moment.event
         && let Action::AttachVolume { volume, machine } = &sent.call.action
-        && let Some(owner) = moment.cloud.volume(volume).map(|volume| &volume.marks.address)
+        && let Some(owner) = moment.cloud.volume(volume).map(|volume| &volume.ownership.address)
         && let Some(holder) = moment.member_of(machine).filter(|holder| *holder != owner)
     {
         return Err(format!("{volume} of {owner} is attached to {machine} of {holder}"));
@@ -115,12 +115,12 @@ pub(super) fn i9(moment: &Moment<'_>) -> Result<(), String> {
     | Action::ForceDetach { volume, .. }
     | Action::MarkFormed { volume }
     | Action::RetireVolume { volume } = action
-        && moment.cloud.volume(volume).is_some_and(|found| found.marks.uid != *moment.uid)
+        && moment.cloud.volume(volume).is_some_and(|found| found.ownership.uid != *moment.uid)
     {
         return error(volume.as_str());
     }
     let is_foreign = |id: &MachineId| {
-        is_unmanaged(id) || moment.cloud.machine(id).is_some_and(|machine| machine.marks.uid != *moment.uid)
+        is_unmanaged(id) || moment.cloud.machine(id).is_some_and(|machine| machine.ownership.uid != *moment.uid)
     };
     match action {
         Action::StartMachine { machine }

@@ -28,7 +28,7 @@ fn disrupted(moment: &Moment<'_>, sent: &SentCall) -> Option<(Address, &'static 
     let of_machine = |machine: &MachineId, what| {
         let found = moment.cloud.machine(machine)?;
         let votes = voters.iter().any(|voter| voter.machine.as_ref() == Some(machine));
-        (!found.state.is_terminal() && votes).then(|| (found.marks.address.clone(), what))
+        (!found.state.is_terminal() && votes).then(|| (found.ownership.address.clone(), what))
     };
     match &sent.call.action {
         Action::RebootMachine { machine } => of_machine(machine, "rebooted"),

@@ -125,9 +125,9 @@ pub(super) fn check_determinism(
         return Some("the same controller decided differently after the same observation".to_owned());
     }
     let Event::Observed(_, seen) = event else { return None };
-    let commits = effects.iter().any(|effect| matches!(effect, Effect::CommitHead { .. }));
+    let commits = effects.iter().any(|effect| matches!(effect, Effect::CommitState { .. }));
     let (true, Some(Ok(inventory)), Some(Ok(swarm)), Ok(Some(state)), Some(reconcile_state)) =
-        (commits, &seen.inventory, &seen.swarm, &seen.head, decided.reconcile_state())
+        (commits, &seen.inventory, &seen.swarm, &seen.cluster_state, decided.reconcile_state())
     else {
         return None;
     };

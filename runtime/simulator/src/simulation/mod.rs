@@ -357,7 +357,7 @@ impl Simulation {
             controller::check_determinism(former, event, &running.reconciler, &effects, &self.history, now)
         });
         // The driver caches the cluster state on the state volume.
-        if let Some(state) = running.reconciler.head() {
+        if let Some(state) = running.reconciler.cluster_state() {
             let cached = &mut self.volumes.entry(member.clone()).or_default().state;
             if cached.as_ref().is_none_or(|cached| cached.version != state.version) {
                 *cached = Some(state.clone());

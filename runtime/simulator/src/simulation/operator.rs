@@ -136,8 +136,8 @@ impl Simulation {
     /// Continues `kitc apply` for a new cluster.
     fn create_cluster(&mut self) {
         let cluster = self.cluster.spec().cluster.clone();
-        if self.cloud.anchor(&cluster).is_none() {
-            self.uid = self.cloud.claim_anchor(&cluster, self.uid.clone(), self.at_ms).uid;
+        if self.cloud.cluster_claim(&cluster).is_none() {
+            self.uid = self.cloud.claim_cluster(&cluster, self.uid.clone(), self.at_ms).uid;
             self.log(Who::Operator, "anchor", None, || format!("claims the cluster name {cluster}"));
         }
         let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else { return };
@@ -200,7 +200,7 @@ impl Simulation {
         let cluster = Arc::clone(&self.cluster);
         let mut managers = cluster.managers().iter();
         let via = managers.find(|member| self.cloud.leadership(member, self.at_ms) == Leadership::Leader)?;
-        Some((via.clone(), self.cloud.head(via, self.at_ms).ok()??))
+        Some((via.clone(), self.cloud.cluster_state(via, self.at_ms).ok()??))
     }
 
     fn commit_change(&mut self, change: &Change) {
@@ -210,7 +210,7 @@ impl Simulation {
             self.operator.changes.pop_front();
             return;
         };
-        if let CommitResult::Committed(_) = self.cloud.update_head(&via, version, &next, self.at_ms) {
+        if let CommitResult::Committed(_) = self.cloud.update_state(&via, version, &next, self.at_ms) {
             self.operator.changes.pop_front();
             if let Some(wanted) = wanted {
                 self.operator.wanted = wanted;

@@ -46,12 +46,12 @@ impl Simulation {
                 let seen = Box::new(Observation {
                     begun: controller.clocks.now(self.at_ms),
                     leadership: Leadership::Unknown(String::new()),
-                    head: Err(StoreError::Unavailable(String::new())),
-                    head_unreadable: None,
+                    cluster_state: Err(StoreError::Unavailable(String::new())),
+                    state_unreadable: None,
                     inventory: None,
                     swarm: None,
                     boot_findings: Vec::new(),
-                    anchor: None,
+                    cluster_claim: None,
                 });
                 let at_ms = self.at_ms + self.random.latency(LOCAL_MS);
                 let task = Task::Observe { member: member.clone(), process, id, part: Part::ClusterState, full, seen };
@@ -60,7 +60,7 @@ impl Simulation {
             Effect::LoadRevision { id, revision } => {
                 let is_cached = self.volumes.get(member).is_some_and(|volume| volume.revisions.contains(&revision));
                 let result = match self.history.specs.get(&revision).cloned() {
-                    Some(spec) if is_cached || self.cloud.head_version(member, self.at_ms).is_ok() => {
+                    Some(spec) if is_cached || self.cloud.state_version(member, self.at_ms).is_ok() => {
                         self.volumes.entry(member.clone()).or_default().revisions.insert(revision.clone());
                         Ok(spec)
                     }
@@ -69,8 +69,10 @@ impl Simulation {
                 };
                 self.reply(member, process, LOCAL_MS, Event::Revision(id, revision, result));
             }
-            Effect::CreateHead { id, head, .. } => self.start_write(member, process, id, None, head),
-            Effect::CommitHead { id, base, head } => self.start_write(member, process, id, Some(base), head),
+            Effect::CreateState { id, cluster_state, .. } => self.start_write(member, process, id, None, cluster_state),
+            Effect::CommitState { id, base, cluster_state } => {
+                self.start_write(member, process, id, Some(base), cluster_state)
+            }
             Effect::Mutate(call) => self.queue_call(member, process, call),
             Effect::StopLocalEngine { id } => {
                 let running = self.controllers.get(member).and_then(|controller| controller.running.as_ref());
@@ -122,18 +124,19 @@ impl Simulation {
         let next = match part {
             Part::ClusterState => {
                 seen.leadership = self.cloud.leadership(&member, at_ms);
-                seen.head = self.cloud.head(&member, at_ms);
+                seen.cluster_state = self.cloud.cluster_state(&member, at_ms);
                 full.then_some((Part::Inventory, PROVIDER_MS))
             }
             Part::Inventory => {
                 seen.inventory = Some(self.list(&Sender::Member(member.clone()), seen.begun));
-                seen.anchor = self.cloud.anchor(&self.cluster.spec().cluster);
+                seen.cluster_claim = self.cloud.cluster_claim(&self.cluster.spec().cluster);
                 Some((Part::Swarm, LOCAL_MS))
             }
             Part::Swarm => {
                 seen.swarm = Some(self.cloud.nodes(&member, at_ms).map(Arc::new));
                 seen.boot_findings = self.cloud.boot_findings(&member, at_ms);
-                let state = seen.head.as_ref().ok().and_then(Option::as_ref).map(|head| &head.value);
+                let state =
+                    seen.cluster_state.as_ref().ok().and_then(Option::as_ref).map(|cluster_state| &cluster_state.value);
                 if let Some((state, spec)) =
                     state.and_then(|state| Some((state, self.history.specs.get(&state.revision)?)))
                 {
@@ -207,8 +210,8 @@ impl Simulation {
         started_ms: u64,
     ) {
         let mut result = match base {
-            None => self.cloud.create_head(&member, state, self.at_ms),
-            Some(base) => self.cloud.update_head(&member, base, state, self.at_ms),
+            None => self.cloud.create_state(&member, state, self.at_ms),
+            Some(base) => self.cloud.update_state(&member, base, state, self.at_ms),
         };
         self.track_commits();
         let controller = self.controllers.get_mut(&member);
@@ -311,9 +314,9 @@ impl Simulation {
             }
             Action::TerminateMachine { machine } => {
                 // A machine that was healthy has no creation any more.
-                if let Some(marks) = self.cloud.machine(machine).map(|machine| &machine.marks)
-                    && let Some(creations) = self.history.creations.get_mut(&marks.address)
-                    && let Some(creation) = creations.iter_mut().find(|it| it.generation == marks.generation)
+                if let Some(ownership) = self.cloud.machine(machine).map(|machine| &machine.ownership)
+                    && let Some(creations) = self.history.creations.get_mut(&ownership.address)
+                    && let Some(creation) = creations.iter_mut().find(|it| it.generation == ownership.generation)
                 {
                     creation.failed = true;
                 }

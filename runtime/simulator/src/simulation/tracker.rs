@@ -345,7 +345,7 @@ impl Simulation {
 
     fn is_up_to_date(&self, address: &Address) -> bool {
         let wanted = self.operator.wanted.content_of(address);
-        self.cloud.live_machines_at(address).any(|machine| Some(&machine.marks.content) == wanted)
+        self.cloud.live_machines_at(address).any(|machine| Some(&machine.ownership.content) == wanted)
     }
 
     /// True if a member or slot has one machine, with its IP address, its volume and a ready node.
@@ -364,7 +364,7 @@ impl Simulation {
         let is_ready = |node: SimNode| {
             node.healthy
                 && node.availability == Availability::Active
-                && node.generation == machine.marks.generation
+                && node.generation == machine.ownership.generation
                 && (group.role != Role::Manager || node.votes)
         };
         match group.role {
@@ -423,7 +423,7 @@ impl Simulation {
         // The node of a former engine may have to stay until its machine is replaced.
         let must_be_wanted = |node: &SimNode| {
             let mut live = self.cloud.live_machines_at(&node.address);
-            node.votes || node.machine.is_some() || !live.any(|machine| machine.marks.generation == node.generation)
+            node.votes || node.machine.is_some() || !live.any(|machine| machine.ownership.generation == node.generation)
         };
         let nodes = self.cloud.sim_nodes().filter(must_be_wanted).count();
         (nodes != count(true)).then(|| format!("the Swarm has {nodes} nodes instead of {}", count(true)))

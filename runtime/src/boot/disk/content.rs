@@ -10,7 +10,7 @@ use tokio::process::Command;
 use tokio::time::timeout;
 
 use super::superblock::{self, Copy};
-use super::tools::PATIENCE;
+use super::tools::TIME_LIMIT;
 
 /// Number of bytes that are read at the beginning and at the end of a disk, where partition tables and file systems have their signatures.
 const EDGE_BYTES: u64 = 16 << 20;
@@ -30,7 +30,7 @@ pub(super) struct Content {
     pub(super) copy: Option<Copy>,
 }
 
-pub(super) async fn look(device: &Path) -> Result<Content, String> {
+pub(super) async fn observe(device: &Path) -> Result<Content, String> {
     let shown = device.display().to_string();
     let probed = probe(&shown).await?;
     let value = |name: &str| {
@@ -44,7 +44,7 @@ pub(super) async fn look(device: &Path) -> Result<Content, String> {
     // A defective disk may block its reader in the kernel, so it is read in another thread.
     let path = device.to_owned();
     let read = tokio::task::spawn_blocking(move || read(&path, told));
-    let read = timeout(PATIENCE, read).await.map_err(|_| "it cannot be read: the disk does not answer".to_owned())?;
+    let read = timeout(TIME_LIMIT, read).await.map_err(|_| "it cannot be read: the disk does not answer".to_owned())?;
     read.map_err(|error| error.to_string())?.map_err(|error| format!("it cannot be read: {error}"))
 }
 
@@ -70,7 +70,7 @@ async fn probe(device: &str) -> Result<String, String> {
     const CONTRADICTION: i32 = 8;
     let mut command = Command::new("blkid");
     command.args(["-p", "-o", "export", device]).stdin(Stdio::null()).kill_on_drop(true);
-    let output = timeout(PATIENCE, command.output()).await.map_err(|_| "`blkid` timed out".to_owned())?;
+    let output = timeout(TIME_LIMIT, command.output()).await.map_err(|_| "`blkid` timed out".to_owned())?;
     let output = output.map_err(|error| format!("cannot run `blkid`: {error}"))?;
     match output.status.code() {
         Some(0) => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),

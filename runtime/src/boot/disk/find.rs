@@ -100,7 +100,7 @@ impl SilentDisks {
         let mut asked = JoinSet::new();
         for disk in disks.into_iter().filter(|disk| !self.silent.contains_key(&disk.number)) {
             asked.spawn(async move {
-                let found = superblock::uuid_of(&disk.device, superblock::READ_PATIENCE).await;
+                let found = superblock::uuid_of(&disk.device, superblock::READ_TIMEOUT).await;
                 (disk, found)
             });
         }

@@ -45,7 +45,7 @@ impl Copy {
 
 /// Timeout for reading the first bytes of a disk. A healthy disk needs milliseconds. A defective one can block its
 /// reader in the kernel forever.
-pub(super) const READ_PATIENCE: Duration = Duration::from_secs(3);
+pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The disk did not answer in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,11 +54,11 @@ pub(super) struct NoAnswer;
 /// Returns the UUID of the file system on a device, from its first superblock. None without a file system, or if it
 /// cannot be read. A child process reads it: a thread that is blocked in the kernel would prevent this process from
 /// exiting.
-pub(super) async fn uuid_of(device: &Path, patience: Duration) -> Result<Option<String>, NoAnswer> {
+pub(super) async fn uuid_of(device: &Path, time_limit: Duration) -> Result<Option<String>, NoAnswer> {
     let mut command = Command::new("head");
     command.arg("-c").arg((FIRST as usize + BYTES).to_string()).arg(device);
     command.stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
-    let read = timeout(patience, command.output()).await.map_err(|_| NoAnswer)?;
+    let read = timeout(time_limit, command.output()).await.map_err(|_| NoAnswer)?;
     let bytes = read.map(|output| output.stdout).unwrap_or_default();
     let superblock = bytes.get(FIRST as usize..).and_then(|bytes| bytes.get(..BYTES));
     Ok(superblock.filter(|bytes| is_superblock(bytes)).and_then(uuid_in))
@@ -159,16 +159,16 @@ mod tests {
         bytes[BYTES + at..BYTES + at + 2].copy_from_slice(&magic);
         bytes[BYTES + UUID.start..BYTES + UUID.end].copy_from_slice(&[0xab; 16]);
         let other = directory.path().join("other");
-        let patience = Duration::from_secs(3600);
+        let time_limit = Duration::from_secs(3600);
         std::fs::write(&other, &bytes).unwrap();
         let uuid = "abababab-abab-abab-abab-abababababab".to_owned();
-        assert_eq!(uuid_of(&other, patience).await, Ok(Some(uuid)));
+        assert_eq!(uuid_of(&other, time_limit).await, Ok(Some(uuid)));
         // Too short, without the magic number, and missing.
         std::fs::write(&other, &bytes[..2047]).unwrap();
-        assert_eq!(uuid_of(&other, patience).await, Ok(None));
+        assert_eq!(uuid_of(&other, time_limit).await, Ok(None));
         std::fs::write(&other, vec![0; 4096]).unwrap();
-        assert_eq!(uuid_of(&other, patience).await, Ok(None));
-        assert_eq!(uuid_of(&directory.path().join("none"), patience).await, Ok(None));
+        assert_eq!(uuid_of(&other, time_limit).await, Ok(None));
+        assert_eq!(uuid_of(&directory.path().join("none"), time_limit).await, Ok(None));
     }
 
     #[test]

@@ -231,7 +231,7 @@ async fn boot_waits_for_a_late_disk() {
         symlink(&disk.device, machine.path("dev/disk/by-id").join(ID.unwrap())).unwrap();
     };
     // The search interval is longer than the test may take, so only inotify events help.
-    let patient = Boot { patience: Duration::from_secs(24 * 3600), ..told(true) };
+    let patient = Boot { time_limit: Duration::from_secs(24 * 3600), ..told(true) };
     let (mounted, ()) = tokio::join!(machine.mount(&patient), late);
     assert_eq!(mounted.unwrap().how, Outcome::Formatted);
 }

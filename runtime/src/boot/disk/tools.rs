@@ -8,7 +8,7 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 /// Timeout of these programs. Checking a large file system reads all its metadata.
-pub(super) const PATIENCE: Duration = Duration::from_secs(1800);
+pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
 
 /// Result of a check.
 pub(super) enum Check {
@@ -59,7 +59,7 @@ async fn run(program: &str, arguments: &[&str]) -> Result<(Option<i32>, String),
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     // Its own process group: Ctrl+C at a terminal must not interrupt it.
     command.process_group(0);
-    let output = timeout(PATIENCE, command.output()).await.map_err(|_| format!("`{program}` timed out"))?;
+    let output = timeout(TIME_LIMIT, command.output()).await.map_err(|_| format!("`{program}` timed out"))?;
     let output = output.map_err(|error| format!("cannot run `{program}`: {error}"))?;
     let said = format!("{}{}", String::from_utf8_lossy(&output.stderr), String::from_utf8_lossy(&output.stdout));
     Ok((output.status.code(), said))

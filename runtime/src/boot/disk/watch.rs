@@ -36,14 +36,14 @@ impl Watch {
         }
     }
 
-    /// Returns after a change, after `patience`, or when the next search is due.
-    pub(super) async fn changed(&self, patience: Duration) {
-        let patience = patience.min(self.at_least_every);
+    /// Returns after a change, after `time_limit`, or when the next search is due.
+    pub(super) async fn changed(&self, time_limit: Duration) {
+        let time_limit = time_limit.min(self.at_least_every);
         let Some(events) = &self.events else {
-            sleep(patience).await;
+            sleep(time_limit).await;
             return;
         };
-        if let Ok(Ok(())) = timeout(patience, events.readable()).await {
+        if let Ok(Ok(())) = timeout(time_limit, events.readable()).await {
             // Only the fact that there was an event matters.
             let mut said = [0; 4096];
             while events.try_read(&mut said).is_ok_and(|bytes| bytes > 0) {}

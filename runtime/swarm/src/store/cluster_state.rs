@@ -7,7 +7,7 @@ use bollard::models::ConfigSpec;
 use kit_model::{ClusterState, CommitResult, StateError, StateVersion, StoreError, Versioned};
 
 use super::{Kept, Written, inspect_within, relabel};
-use crate::engine::{CALL_PATIENCE, Engine, LOOK_PATIENCE};
+use crate::engine::{CALL_TIMEOUT, Engine, QUERY_TIMEOUT};
 use crate::failpoints::{Point, pass};
 use crate::names::Names;
 
@@ -19,20 +19,20 @@ const ONE_BYTE: &str = "AA==";
 
 /// Reads the cluster state with a short timeout: a manager that becomes the leader must not wait for the previous one.
 pub(crate) async fn read(engine: &Engine, names: &Names) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-    read_within(LOOK_PATIENCE, engine, names).await
+    read_within(QUERY_TIMEOUT, engine, names).await
 }
 
 async fn read_within(
-    patience: Duration,
+    time_limit: Duration,
     engine: &Engine,
     names: &Names,
 ) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-    let kept = inspect_within(patience, engine, &names.head()).await?;
-    kept.map(|kept| head_in(&kept, names)).transpose()
+    let kept = inspect_within(time_limit, engine, &names.cluster_state()).await?;
+    kept.map(|kept| state_in(&kept, names)).transpose()
 }
 
-fn head_in(kept: &Kept, names: &Names) -> Result<Versioned<ClusterState>, StoreError> {
-    let name = names.head();
+fn state_in(kept: &Kept, names: &Names) -> Result<Versioned<ClusterState>, StoreError> {
+    let name = names.cluster_state();
     let corrupt = |why: String| StoreError::Corrupt(format!("config {name}: {why}"));
     if kept.name != name {
         return Err(corrupt(format!("Docker returned config {} instead", kept.name)));
@@ -45,13 +45,13 @@ fn head_in(kept: &Kept, names: &Names) -> Result<Versioned<ClusterState>, StoreE
     Ok(Versioned { version: StateVersion(kept.version), value })
 }
 
-pub(crate) async fn create(engine: &Engine, names: &Names, head: &ClusterState) -> CommitResult {
-    let labels = match labels_of(head) {
+pub(crate) async fn create(engine: &Engine, names: &Names, cluster_state: &ClusterState) -> CommitResult {
+    let labels = match labels_of(cluster_state) {
         Ok(labels) => labels,
         Err(result) => return result,
     };
     let spec = ConfigSpec {
-        name: Some(names.head()),
+        name: Some(names.cluster_state()),
         labels: Some(labels),
         data: Some(ONE_BYTE.to_owned()),
         templating: None,
@@ -59,47 +59,52 @@ pub(crate) async fn create(engine: &Engine, names: &Names, head: &ClusterState) 
     match super::create(engine, spec).await {
         Ok(_) => {
             pass(Point::FirstStateWritten, "");
-            confirmed(engine, names, head).await
+            confirmed(engine, names, cluster_state).await
         }
         Err(error) if error.is_conflict() => CommitResult::Stale,
         Err(error) => CommitResult::Unknown(error.to_string()),
     }
 }
 
-pub(crate) async fn update(engine: &Engine, names: &Names, base: StateVersion, head: &ClusterState) -> CommitResult {
-    let labels = match labels_of(head) {
+pub(crate) async fn update(
+    engine: &Engine,
+    names: &Names,
+    base: StateVersion,
+    cluster_state: &ClusterState,
+) -> CommitResult {
+    let labels = match labels_of(cluster_state) {
         Ok(labels) => labels,
         Err(result) => return result,
     };
     // An update must repeat the name and the data. The name serves as the ID, because no other config ever has it.
     let kept = Kept {
-        id: names.head(),
+        id: names.cluster_state(),
         version: base.0,
-        name: names.head(),
+        name: names.cluster_state(),
         labels: HashMap::new(),
         data: ONE_BYTE.to_owned(),
     };
     match relabel(engine, &kept, labels).await {
         Written::Done => {
-            pass(Point::StateWritten, head.lease.word());
-            confirmed(engine, names, head).await
+            pass(Point::StateWritten, cluster_state.lease.word());
+            confirmed(engine, names, cluster_state).await
         }
         Written::Stale => CommitResult::Stale,
         Written::Unknown(why) => CommitResult::Unknown(why),
     }
 }
 
-fn labels_of(head: &ClusterState) -> Result<HashMap<String, String>, CommitResult> {
+fn labels_of(cluster_state: &ClusterState) -> Result<HashMap<String, String>, CommitResult> {
     // Not sent, so not committed. The contract has no better result for that.
-    let bytes = head.to_bytes().map_err(|error| CommitResult::Unknown(error.to_string()))?;
+    let bytes = cluster_state.to_bytes().map_err(|error| CommitResult::Unknown(error.to_string()))?;
     let text = String::from_utf8(bytes).map_err(|error| CommitResult::Unknown(error.to_string()))?;
     Ok(HashMap::from([(HEAD_LABEL.to_owned(), text)]))
 }
 
 /// Reads the version of the committed state, which Docker's answer does not have. If another process replaced the state, the writer's lease is lost.
-async fn confirmed(engine: &Engine, names: &Names, head: &ClusterState) -> CommitResult {
-    match read_within(CALL_PATIENCE, engine, names).await {
-        Ok(Some(current)) if current.value == *head => CommitResult::Committed(current.version),
+async fn confirmed(engine: &Engine, names: &Names, cluster_state: &ClusterState) -> CommitResult {
+    match read_within(CALL_TIMEOUT, engine, names).await {
+        Ok(Some(current)) if current.value == *cluster_state => CommitResult::Committed(current.version),
         Ok(_) => CommitResult::Unknown("committed, but another process replaced it at once".to_owned()),
         Err(error) => CommitResult::Unknown(format!("committed, but cannot read it back: {error}")),
     }
@@ -116,7 +121,7 @@ mod tests {
         Names::of(&"u".into()).unwrap()
     }
 
-    fn head(revision: &str) -> ClusterState {
+    fn cluster_state(revision: &str) -> ClusterState {
         ClusterState::first("u".into(), RevisionId::new(revision))
     }
 
@@ -126,18 +131,18 @@ mod tests {
         reply(&serde_json::json!({ "ID": "id", "Version": { "Index": version }, "Spec": spec }).to_string())
     }
 
-    fn kept_head(version: u64, head: &ClusterState) -> Reply {
-        kept(version, &String::from_utf8(head.to_bytes().unwrap()).unwrap())
+    fn kept_state(version: u64, cluster_state: &ClusterState) -> Reply {
+        kept(version, &String::from_utf8(cluster_state.to_bytes().unwrap()).unwrap())
     }
 
     async fn updated(answers: Vec<Reply>) -> CommitResult {
-        update(&FakeEngine::with_replies(answers).engine, &names(), StateVersion(7), &head("b")).await
+        update(&FakeEngine::with_replies(answers).engine, &names(), StateVersion(7), &cluster_state("b")).await
     }
 
     #[tokio::test]
     async fn update_sends_version_name_and_data() {
-        let fake = FakeEngine::with_replies(vec![reply(""), kept_head(9, &head("b"))]);
-        let result = update(&fake.engine, &names(), StateVersion(7), &head("b")).await;
+        let fake = FakeEngine::with_replies(vec![reply(""), kept_state(9, &cluster_state("b"))]);
+        let result = update(&fake.engine, &names(), StateVersion(7), &cluster_state("b")).await;
         assert_eq!(result, CommitResult::Committed(StateVersion(9)));
         let asked = fake.asked();
         assert!(asked[0].starts_with("POST /configs/kit-u-head/update?version=7 "), "{}", asked[0]);
@@ -155,7 +160,7 @@ mod tests {
             vec![error_reply(404, "page not found")],
             vec![Reply::Disconnect],
             // Committed, but already replaced, or unreadable.
-            vec![reply(""), kept_head(9, &head("c"))],
+            vec![reply(""), kept_state(9, &cluster_state("c"))],
             vec![reply(""), error_reply(404, "config kit-u-head not found")],
             vec![reply(""), Reply::Incomplete],
         ] {
@@ -167,9 +172,9 @@ mod tests {
     #[tokio::test]
     async fn second_create_is_stale_and_large_state_is_not_sent() {
         let second = error_reply(409, "rpc error: code = AlreadyExists desc = config kit-u-head already exists");
-        let created = create(&FakeEngine::with_replies(vec![second]).engine, &names(), &head("a")).await;
+        let created = create(&FakeEngine::with_replies(vec![second]).engine, &names(), &cluster_state("a")).await;
         assert_eq!(created, CommitResult::Stale);
-        let mut large = head("a");
+        let mut large = cluster_state("a");
         large.paused = Some("x".repeat(MAX_STATE_BYTES));
         let fake = FakeEngine::with_replies(Vec::new());
         assert!(matches!(create(&fake.engine, &names(), &large).await, CommitResult::Unknown(_)));

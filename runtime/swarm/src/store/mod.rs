@@ -1,6 +1,6 @@
 //! Cluster state and revisions as configs of the Swarm. Only the labels of a config can change, and an update must have the current version.
 
-pub(crate) mod head;
+pub(crate) mod cluster_state;
 pub(crate) mod key;
 pub(crate) mod pruning;
 pub(crate) mod revisions;
@@ -13,7 +13,7 @@ use bollard::models::{Config, ConfigSpec};
 use bollard::query_parameters::{ListConfigsOptions, UpdateConfigOptions};
 use kit_model::StoreError;
 
-use crate::engine::{CALL_PATIENCE, Engine, EngineError};
+use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
 
 /// Maximum size of an uncompressed revision, in bytes. A graph of 10,000 members has about 6 MB.
 pub const MAX_REVISION_BYTES: usize = 16 << 20;
@@ -71,16 +71,16 @@ pub(crate) fn unavailable(error: &EngineError) -> StoreError {
 
 /// Returns the config with this name or ID, if it exists.
 pub(crate) async fn inspect(engine: &Engine, name: &str) -> Result<Option<Kept>, StoreError> {
-    inspect_within(CALL_PATIENCE, engine, name).await
+    inspect_within(CALL_TIMEOUT, engine, name).await
 }
 
 /// Like [`inspect`], with another timeout.
 pub(crate) async fn inspect_within(
-    patience: Duration,
+    time_limit: Duration,
     engine: &Engine,
     name: &str,
 ) -> Result<Option<Kept>, StoreError> {
-    match engine.ask(patience, async |docker| docker.inspect_config(name).await).await {
+    match engine.ask(time_limit, async |docker| docker.inspect_config(name).await).await {
         Ok(config) => Kept::of(config).map(Some),
         Err(error) if error.is_missing(name) => Ok(None),
         Err(error) => Err(unavailable(&error)),
@@ -91,7 +91,7 @@ pub(crate) async fn inspect_within(
 pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<Kept>, StoreError> {
     let filters = HashMap::from([("name".to_owned(), vec![prefix.to_owned()])]);
     let options = Some(ListConfigsOptions { filters: Some(filters) });
-    let found = engine.ask(CALL_PATIENCE, async |docker| docker.list_configs(options).await).await;
+    let found = engine.ask(CALL_TIMEOUT, async |docker| docker.list_configs(options).await).await;
     let found = found.map_err(|error| unavailable(&error))?;
     let kept = found.into_iter().map(Kept::of).collect::<Result<Vec<_>, _>>()?;
     Ok(kept.into_iter().filter(|config| config.name.starts_with(prefix)).collect())
@@ -99,14 +99,14 @@ pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<Kept>
 
 /// Creates a config and returns its ID.
 pub(crate) async fn create(engine: &Engine, spec: ConfigSpec) -> Result<String, EngineError> {
-    Ok(engine.ask(CALL_PATIENCE, async |docker| docker.create_config(spec).await).await?.id)
+    Ok(engine.ask(CALL_TIMEOUT, async |docker| docker.create_config(spec).await).await?.id)
 }
 
 /// Replaces the labels of a config, if it still has the version that was read.
 pub(crate) async fn relabel(engine: &Engine, kept: &Kept, labels: HashMap<String, String>) -> Written {
     let Ok(version) = i64::try_from(kept.version) else { return Written::Stale };
     let (spec, options) = (kept.with(labels), UpdateConfigOptions { version });
-    match engine.ask(CALL_PATIENCE, async |docker| docker.update_config(&kept.id, spec, options).await).await {
+    match engine.ask(CALL_TIMEOUT, async |docker| docker.update_config(&kept.id, spec, options).await).await {
         Ok(()) => Written::Done,
         Err(error) if error.is_out_of_sequence() || error.is_missing(&kept.id) => Written::Stale,
         Err(error) => Written::Unknown(error.to_string()),
@@ -115,7 +115,7 @@ pub(crate) async fn relabel(engine: &Engine, kept: &Kept, labels: HashMap<String
 
 /// Deletes a config by its ID, so that a new one with the same name stays. A missing one is no error.
 pub(crate) async fn remove(engine: &Engine, id: &str) -> Result<(), EngineError> {
-    match engine.ask(CALL_PATIENCE, async |docker| docker.delete_config(id).await).await {
+    match engine.ask(CALL_TIMEOUT, async |docker| docker.delete_config(id).await).await {
         Err(error) if !error.is_missing(id) => Err(error),
         _ => Ok(()),
     }

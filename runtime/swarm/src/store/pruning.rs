@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use kit_model::{RevisionId, StoreError};
 
-use super::revisions::{CONDEMNED_LABEL, PUT_LABEL, is_condemned, parts_of, revision_in};
-use super::{KEPT_REVISIONS, Kept, Written, all_named, head, relabel, remove, unavailable};
+use super::revisions::{CONDEMNED_LABEL, PUT_LABEL, is_pending_termination, parts_of, revision_in};
+use super::{KEPT_REVISIONS, Kept, Written, all_named, cluster_state, relabel, remove, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -17,11 +17,11 @@ const PRUNE_AFTER_MS: u64 = 3_600_000;
 
 /// Deletes revisions beyond the newest [`KEPT_REVISIONS`] that the cluster state does not use. `put` was just stored.
 pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_ms: u64) -> Result<(), StoreError> {
-    let Some(head) = head::read(engine, names).await? else { return Ok(()) };
-    let named: BTreeSet<&RevisionId> = head.value.revisions().chain([put]).collect();
+    let Some(cluster_state) = cluster_state::read(engine, names).await? else { return Ok(()) };
+    let named: BTreeSet<&RevisionId> = cluster_state.value.revisions().chain([put]).collect();
     let kept = all_named(engine, &names.revisions()).await?;
     for first in surplus(&kept, &named, names, now_ms) {
-        if !is_condemned(first) {
+        if !is_pending_termination(first) {
             let mut labels = first.labels.clone();
             labels.insert(CONDEMNED_LABEL.to_owned(), String::new());
             match relabel(engine, first, labels).await {
@@ -48,12 +48,12 @@ fn surplus<'a>(kept: &'a [Kept], named: &BTreeSet<&RevisionId>, names: &Names, n
         .filter(|config| revision_in(config, names).is_some_and(|revision| !named.contains(&revision)))
         .collect();
     spare.sort_unstable_by_key(|config| (put_ms(config), config.id.clone()));
-    let condemned = spare.iter().filter(|config| is_condemned(config)).count();
+    let condemned = spare.iter().filter(|config| is_pending_termination(config)).count();
     let surplus = (spare.len() - condemned).saturating_sub(KEPT_REVISIONS.saturating_sub(named.len()));
     let mut living = 0;
     spare.retain(|config| {
-        let goes = is_condemned(config) || living < surplus;
-        living += usize::from(!is_condemned(config));
+        let goes = is_pending_termination(config) || living < surplus;
+        living += usize::from(!is_pending_termination(config));
         goes && is_old(config, now_ms)
     });
     spare

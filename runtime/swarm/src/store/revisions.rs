@@ -52,7 +52,7 @@ pub(crate) const CONDEMNED_LABEL: &str = "kit.condemned";
 pub(crate) async fn read(engine: &Engine, names: &Names, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
     let first = inspect(engine, &names.revision(revision)).await?;
     // A config that is about to be deleted counts as missing.
-    let first = first.filter(|first| is_of(first, revision) && !is_condemned(first));
+    let first = first.filter(|first| is_of(first, revision) && !is_pending_termination(first));
     let first = first.ok_or_else(|| StoreError::NoRevision(revision.to_string()))?;
     content(engine, &first).await
 }
@@ -106,7 +106,7 @@ async fn renew(engine: &Engine, revision: &RevisionId, first: &Kept) -> Result<b
         Err(error) => return Err(error),
     };
     // A damaged config is deleted by its ID, and so is one that another process is about to delete.
-    if !whole || is_condemned(first) {
+    if !whole || is_pending_termination(first) {
         remove(engine, &first.id).await.map_err(|error| unavailable(&error))?;
         return Ok(false);
     }
@@ -182,8 +182,11 @@ async fn discard(engine: &Engine, ids: &[String]) {
 
 pub(crate) async fn list(engine: &Engine, names: &Names) -> Result<Vec<RevisionId>, StoreError> {
     let kept = all_named(engine, &names.revisions()).await?;
-    let mut found: Vec<RevisionId> =
-        kept.iter().filter(|config| !is_condemned(config)).filter_map(|first| revision_in(first, names)).collect();
+    let mut found: Vec<RevisionId> = kept
+        .iter()
+        .filter(|config| !is_pending_termination(config))
+        .filter_map(|first| revision_in(first, names))
+        .collect();
     found.sort_unstable();
     Ok(found)
 }
@@ -202,7 +205,7 @@ fn is_of(first: &Kept, revision: &RevisionId) -> bool {
     first.labels.get(REVISION_LABEL).is_some_and(|named| named == revision.as_str())
 }
 
-pub(crate) fn is_condemned(config: &Kept) -> bool {
+pub(crate) fn is_pending_termination(config: &Kept) -> bool {
     config.labels.contains_key(CONDEMNED_LABEL)
 }
 

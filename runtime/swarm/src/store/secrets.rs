@@ -11,7 +11,7 @@ use kit_model::{RevisionId, StoreError};
 use zeroize::Zeroizing;
 
 use super::pruning::is_old;
-use super::revisions::{CONDEMNED_LABEL, PUT_LABEL, is_condemned, now_ms};
+use super::revisions::{CONDEMNED_LABEL, PUT_LABEL, is_pending_termination, now_ms};
 use super::{Kept, Written, all_named, create, inspect, relabel, remove, revisions, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
@@ -21,7 +21,8 @@ const MAX_TRIES: usize = 5;
 
 /// Returns the secret with this fingerprint.
 pub(crate) async fn read(engine: &Engine, names: &Names, fingerprint: &str) -> Result<Option<SecretText>, StoreError> {
-    let Some(kept) = inspect(engine, &names.secret(fingerprint)).await?.filter(|kept| !is_condemned(kept)) else {
+    let Some(kept) = inspect(engine, &names.secret(fingerprint)).await?.filter(|kept| !is_pending_termination(kept))
+    else {
         return Ok(None);
     };
     let data = Zeroizing::new(kept.data);
@@ -42,7 +43,7 @@ pub(crate) async fn put(
     for _ in 0..MAX_TRIES {
         let labels = HashMap::from([(PUT_LABEL.to_owned(), now_ms().to_string())]);
         match inspect(engine, &name).await? {
-            Some(kept) if is_condemned(&kept) => {
+            Some(kept) if is_pending_termination(&kept) => {
                 remove(engine, &kept.id).await.map_err(|error| unavailable(&error))?;
             }
             Some(kept) => match relabel(engine, &kept, labels).await {
@@ -67,7 +68,8 @@ pub(crate) async fn put(
 /// Deletes secrets that no stored revision uses and that are older than an hour. A commit stores them before its revision.
 pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionId]) -> Result<(), StoreError> {
     let kept = all_named(engine, &names.secrets()).await?;
-    let old: Vec<&Kept> = kept.iter().filter(|config| is_condemned(config) || is_old(config, now_ms())).collect();
+    let old: Vec<&Kept> =
+        kept.iter().filter(|config| is_pending_termination(config) || is_old(config, now_ms())).collect();
     if old.is_empty() {
         return Ok(());
     }
@@ -78,7 +80,7 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionI
         named.extend(graph.fingerprints.values().map(|fingerprint| names.secret(fingerprint)));
     }
     for config in old.into_iter().filter(|config| !named.contains(&config.name)) {
-        if !is_condemned(config) {
+        if !is_pending_termination(config) {
             let labels = HashMap::from([(CONDEMNED_LABEL.to_owned(), String::new())]);
             match relabel(engine, config, labels).await {
                 Written::Done => {}

@@ -41,7 +41,7 @@ impl Claims {
             watchers.spawn(async move {
                 loop {
                     let asked = Instant::now();
-                    let said = manager.look().await;
+                    let said = manager.observe().await;
                     assert!(asked.elapsed() < MAX_CALL, "a query took {:?}", asked.elapsed());
                     seen.lock().unwrap().push((begun.elapsed(), index, said));
                     sleep(Duration::from_millis(250)).await;
@@ -130,19 +130,19 @@ fn others(index: usize) -> Vec<usize> {
     (0..3).filter(|other| *other != index).collect()
 }
 
-async fn head(manager: &ManagerEngine) -> Versioned<ClusterState> {
-    manager.head().await.expect("the head is readable").expect("there is a head")
+async fn cluster_state(manager: &ManagerEngine) -> Versioned<ClusterState> {
+    manager.cluster_state().await.expect("the head is readable").expect("there is a head")
 }
 
 /// Returns the state with another reason for a pause, to distinguish the writes.
-fn marked(head: &ClusterState, mark: &str) -> ClusterState {
-    ClusterState { paused: Some(mark.to_owned()), ..head.clone() }
+fn marked(cluster_state: &ClusterState, mark: &str) -> ClusterState {
+    ClusterState { paused: Some(mark.to_owned()), ..cluster_state.clone() }
 }
 
 /// Writes the state, and checks the duration.
-async fn write(manager: &ManagerEngine, base: StateVersion, head: &ClusterState) -> CommitResult {
+async fn write(manager: &ManagerEngine, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
     let asked = Instant::now();
-    let result = manager.update_head(base, head).await;
+    let result = manager.update_state(base, cluster_state).await;
     assert!(asked.elapsed() < MAX_CALL * 2, "a write took {:?}", asked.elapsed());
     result
 }
@@ -151,9 +151,9 @@ async fn write(manager: &ManagerEngine, base: StateVersion, head: &ClusterState)
 async fn shows(manager: &ManagerEngine, expected: &Versioned<ClusterState>) {
     let deadline = Instant::now() + MAX_ELECTION * 2;
     loop {
-        let read = manager.head().await;
+        let read = manager.cluster_state().await;
         match &read {
-            Ok(Some(head)) if head == expected => return,
+            Ok(Some(cluster_state)) if cluster_state == expected => return,
             Ok(Some(_)) | Err(StoreError::Unavailable(_)) if Instant::now() < deadline => {}
             _ => panic!("expected {expected:?}, found {read:?}"),
         }
@@ -188,7 +188,7 @@ async fn loses_its_lead(
     };
     let took = claims.at() - since;
     let (_, manager) = &lab.managers()[new];
-    let before = head(manager).await;
+    let before = cluster_state(manager).await;
     let CommitResult::Committed(version) =
         write(manager, before.version, &marked(&before.value, "by the new one")).await
     else {
@@ -207,12 +207,12 @@ async fn isolated_leader_commits_nothing() {
     let old = leader(&lab).await;
     let (address, manager) = lab.managers()[old].clone();
     let claims = Claims::watch(&lab);
-    let base = head(&manager).await;
+    let base = cluster_state(&manager).await;
     sleep(Duration::from_secs(1)).await;
     let since = claims.at();
     lab.cut(&address).await;
     // The old leader returns the last state that it knows, or an error.
-    let known = manager.head().await;
+    let known = manager.cluster_state().await;
     assert!(matches!(known, Ok(Some(_)) | Err(StoreError::Unavailable(_))), "{known:?}");
     let committed = loses_its_lead(&lab, &claims, old, since, &base).await;
     let claimed = claims.let_go(old, since).await;
@@ -229,7 +229,7 @@ async fn resumed_leader_commits_nothing() {
     let old = leader(&lab).await;
     let (address, manager) = lab.managers()[old].clone();
     let claims = Claims::watch(&lab);
-    let base = head(&manager).await;
+    let base = cluster_state(&manager).await;
     sleep(Duration::from_secs(1)).await;
     let since = claims.at();
     lab.freeze(&address);
@@ -257,12 +257,12 @@ async fn killed_leader_is_replaced() {
     let old = leader(&lab).await;
     let (address, manager) = lab.managers()[old].clone();
     let claims = Claims::watch(&lab);
-    let base = head(&manager).await;
+    let base = cluster_state(&manager).await;
     sleep(Duration::from_secs(1)).await;
     let since = claims.at();
     lab.kill(&address).await;
-    assert!(matches!(manager.look().await, Leadership::Unknown(_)), "no answer is unknown");
-    assert!(matches!(manager.head().await, Err(StoreError::Unavailable(_))), "the store is unavailable");
+    assert!(matches!(manager.observe().await, Leadership::Unknown(_)), "no answer is unknown");
+    assert!(matches!(manager.cluster_state().await, Err(StoreError::Unavailable(_))), "the store is unavailable");
     loses_its_lead(&lab, &claims, old, since, &base).await;
     assert!(claims.told("a leader killed").is_empty(), "a killed leader reports nothing");
 }
@@ -274,7 +274,7 @@ async fn write_without_answer_can_be_committed_later() {
     let Some(lab) = swarm().await else { return };
     let old = leader(&lab).await;
     let (address, manager) = lab.managers()[old].clone();
-    let before = head(&manager).await;
+    let before = cluster_state(&manager).await;
     lab.cut(&address).await;
     let late = marked(&before.value, "late");
     let result = write(&manager, before.version, &late).await;
@@ -285,7 +285,7 @@ async fn write_without_answer_can_be_committed_later() {
     // A successful write settles it, because the pending one then names an old version.
     let settled = loop {
         assert!(Instant::now() < deadline, "the Swarm does not recover");
-        if let Ok(Some(current)) = via.head().await {
+        if let Ok(Some(current)) = via.cluster_state().await {
             assert!(current.value == before.value || current.value == late, "unexpected state: {current:?}");
             let next = marked(&current.value, "settled");
             if let CommitResult::Committed(version) = write(via, current.version, &next).await {

@@ -25,7 +25,7 @@ const REQUIRED: &str = "KIT_LAB_REQUIRED";
 pub(crate) const UID: &str = "contract";
 
 /// Timeout for an election and the update of the node states: usually up to 40 s, twice that on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIME_LIMIT: Duration = Duration::from_secs(90);
 
 /// Maximum number of simultaneous Swarms. Each has four Docker Engines to boot.
 const MAX_SWARMS: usize = 4;
@@ -83,10 +83,10 @@ pub(crate) async fn swarm() -> Option<Lab> {
 
 /// Returns the index of the leader.
 pub(crate) async fn leader(lab: &Lab) -> usize {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIME_LIMIT;
     while Instant::now() < deadline {
         for (index, (_, manager)) in lab.managers().iter().enumerate() {
-            if manager.look().await == Leadership::Leader {
+            if manager.observe().await == Leadership::Leader {
                 return index;
             }
         }
@@ -122,7 +122,7 @@ impl Machines {
             }
         }
         let first = ClusterState::first(UID.into(), "sha256:0".into());
-        let created = managers[0].1.create_head(&first).await;
+        let created = managers[0].1.create_state(&first).await;
         assert!(matches!(created, CommitResult::Committed(_)), "{created:?}");
         Self { holder, open, engine, managers, containers }
     }
@@ -259,6 +259,6 @@ impl SwarmWorld for Lab {
     }
 
     fn patience_ms(&self) -> u64 {
-        PATIENCE.as_millis() as u64
+        TIME_LIMIT.as_millis() as u64
     }
 }

@@ -28,13 +28,13 @@ async fn largest_state_and_revision_are_stored() {
     let Some(lab) = swarm().await else { return };
     let world = lab.fresh_store();
     let store = world.store();
-    let mut head = ClusterState::first("limits".into(), "sha256:0".into());
-    let CommitResult::Committed(version) = store.create_head(&head).await else { panic!("not created") };
-    let used = head.to_bytes().unwrap().len() + r#","paused":"""#.len();
-    head.paused = Some("x".repeat(MAX_STATE_BYTES - used));
-    assert_eq!(head.to_bytes().unwrap().len(), MAX_STATE_BYTES);
-    assert!(matches!(store.update_head(version, &head).await, CommitResult::Committed(_)));
-    assert_eq!(store.head().await.unwrap().unwrap().value, head);
+    let mut cluster_state = ClusterState::first("limits".into(), "sha256:0".into());
+    let CommitResult::Committed(version) = store.create_state(&cluster_state).await else { panic!("not created") };
+    let used = cluster_state.to_bytes().unwrap().len() + r#","paused":"""#.len();
+    cluster_state.paused = Some("x".repeat(MAX_STATE_BYTES - used));
+    assert_eq!(cluster_state.to_bytes().unwrap().len(), MAX_STATE_BYTES);
+    assert!(matches!(store.update_state(version, &cluster_state).await, CommitResult::Committed(_)));
+    assert_eq!(store.cluster_state().await.unwrap().unwrap().value, cluster_state);
 
     let bytes = noise(3_990_000);
     let revision = RevisionId::new(sha256_hex(&bytes));
@@ -55,12 +55,12 @@ async fn commit_time_is_short_compared_to_lease() {
     let leads = leader(&lab).await;
     for (via, who) in [(leads, "the leader"), ((leads + 1) % 3, "a follower")] {
         let manager = &lab.managers()[via].1;
-        let mut current = manager.head().await.unwrap().unwrap();
+        let mut current = manager.cluster_state().await.unwrap().unwrap();
         let mut took = Vec::new();
         for epoch in 1..=50 {
             current.value.epoch.0 += epoch;
             let begun = Instant::now();
-            let CommitResult::Committed(version) = manager.update_head(current.version, &current.value).await else {
+            let CommitResult::Committed(version) = manager.update_state(current.version, &current.value).await else {
                 panic!("not committed")
             };
             took.push(begun.elapsed());

@@ -13,19 +13,19 @@ use tokio::time::sleep;
 use crate::lab::{leader, say, swarm};
 
 /// Timeout for changes of a node's state or role.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIME_LIMIT: Duration = Duration::from_secs(120);
 
-async fn until<T>(manager: &ManagerEngine, what: &str, look: impl Fn(&SwarmView) -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+async fn until<T>(manager: &ManagerEngine, what: &str, observe: impl Fn(&SwarmView) -> Option<T>) -> T {
+    let deadline = Instant::now() + TIME_LIMIT;
     let mut last = Err("nothing was seen".to_owned());
     while Instant::now() < deadline {
         last = manager.nodes().await;
-        if let Some(found) = last.as_ref().ok().and_then(&look) {
+        if let Some(found) = last.as_ref().ok().and_then(&observe) {
             return found;
         }
         sleep(Duration::from_millis(300)).await;
     }
-    panic!("{PATIENCE:?} passed without {what}: {last:#?}")
+    panic!("{TIME_LIMIT:?} passed without {what}: {last:#?}")
 }
 
 async fn sent(manager: &ManagerEngine, action: Action) -> Outcome {
@@ -85,8 +85,11 @@ async fn rejoined_manager_leaves_stale_voter() {
 
     // The new node works like the old one.
     let (_, again) = lab.managers().iter().find(|(address, _)| *address == wiped).expect("a manager");
-    let head = again.head().await.expect("readable").expect("there is a head");
-    assert!(matches!(again.update_head(head.version, &head.value).await, CommitResult::Committed(_)));
+    let cluster_state = again.cluster_state().await.expect("readable").expect("there is a head");
+    assert!(matches!(
+        again.update_state(cluster_state.version, &cluster_state.value).await,
+        CommitResult::Committed(_)
+    ));
     let drain = |node: &Node, availability| Action::SetAvailability {
         node: node.id.clone(),
         version: node.version,

@@ -95,8 +95,8 @@ impl<'s> Adopting<'s> {
     async fn is_no_others(&self, place: &Place<'_>, id: &str, instance: &Ec2Instance) -> Result<(), ProviderError> {
         self.is_free(id, place.address, instance.tags())?;
         let Some(uid) = self.uid else { return Ok(()) };
-        let made = tags::marks(&tags::by_name(instance.tags()), uid);
-        if made.is_some_and(|marks| marks.generation != Generation(0)) {
+        let made = tags::ownership(&tags::by_name(instance.tags()), uid);
+        if made.is_some_and(|ownership| ownership.generation != Generation(0)) {
             let why = format!("{id} already belongs to the cluster as {}: do not adopt it", place.address);
             return Err(failed("AdoptedAlready", why));
         }
@@ -173,13 +173,13 @@ impl<'s> Adopting<'s> {
     }
 
     /// Returns the tags that make a machine that of a member or slot.
-    pub(super) fn marks_of_machine(&self, uid: &ClusterUid, place: &Place<'_>) -> Vec<aws_sdk_ec2::types::Tag> {
+    pub(super) fn ownership_of_machine(&self, uid: &ClusterUid, place: &Place<'_>) -> Vec<aws_sdk_ec2::types::Tag> {
         let (address, generation) = (place.address.clone(), Generation(0));
         let token = Token::of_generation(uid, &address, generation);
-        let marks = OwnershipTags { uid: uid.clone(), address, generation, content: place.content.clone(), token };
-        let mut marks = tags::of_marks(self.cluster, &marks, place.content);
-        tags::add_labels(&mut marks, place.machine.properties.get("labels"));
-        marks
+        let ownership = OwnershipTags { uid: uid.clone(), address, generation, content: place.content.clone(), token };
+        let mut ownership = tags::of_ownership(self.cluster, &ownership, place.content);
+        tags::add_labels(&mut ownership, place.machine.properties.get("labels"));
+        ownership
     }
 }
 

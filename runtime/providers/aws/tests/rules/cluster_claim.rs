@@ -12,23 +12,23 @@ use crate::{changes, class, turn};
 #[tokio::test]
 async fn cluster_claim_is_the_managers_role() {
     let Some((world, _turn)) = turn().await else { return };
-    let anchor = world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
-    assert_eq!(anchor.uid, world.uid);
+    let cluster_claim = world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    assert_eq!(cluster_claim.uid, world.uid);
     for _ in 0..2 {
-        world.provider.ready_anchor(&world::spec(&world)).await.expect("ready");
+        world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
     }
     let mut request = world.request("managers.m1", 1, Some(world.ip(1)));
     request.boot.manager = true;
     assert_eq!(world.call(Action::CreateMachine(Arc::new(request))).await, Outcome::Done);
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
-    assert_eq!(world.provider.anchor(&world.cluster).await, Ok(None));
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
+    assert_eq!(world.provider.cluster_claim(&world.cluster).await, Ok(None));
 }
 
 /// The first manager reads the secrets from another process, until they are deleted.
 #[tokio::test]
 async fn first_manager_gets_secrets() {
     let Some((world, _turn)) = turn().await else { return };
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     let secrets = |text: &str| -> Secrets {
         [("fingerprint".to_owned(), SecretText::new(text.to_owned()))].into_iter().collect()
     };
@@ -37,7 +37,7 @@ async fn first_manager_gets_secrets() {
     // An interrupted operator repeats the transfer, here with another secret.
     for text in ["hunter2", "hunter3"] {
         world.provider.give_secrets(secrets(text));
-        world.provider.ready_anchor(&world::spec(&world)).await.expect("ready");
+        world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
         assert_eq!(machine.secrets(&world.uid).await, Ok(Some(secrets(text))));
     }
     for _ in 0..2 {
@@ -45,9 +45,9 @@ async fn first_manager_gets_secrets() {
         assert_eq!(machine.secrets(&world.uid).await, Ok(None));
     }
     world.provider.give_secrets(secrets(&"x".repeat(70_000)));
-    let error = world.provider.ready_anchor(&world::spec(&world)).await.expect_err("too long");
+    let error = world.provider.ready_claim(&world::spec(&world)).await.expect_err("too long");
     assert_eq!(error.code, "SecretsTooLong");
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }
 
 /// IAM roles belong to the account, but listings cover only one region. Another region must not adopt the cluster or
@@ -55,41 +55,41 @@ async fn first_manager_gets_secrets() {
 #[tokio::test]
 async fn cluster_claim_is_bound_to_its_region() {
     let Some((world, _turn)) = turn().await else { return };
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     let elsewhere = world::provider_in("eu-west-1", &world.cluster);
-    let asked = elsewhere.anchor(&world.cluster).await.expect_err("another region");
-    let claimed = elsewhere.claim_anchor(&world.cluster, "other".into()).await.expect_err("another region");
-    let released = elsewhere.release_anchor(&world.cluster, &world.uid).await.expect_err("another region");
+    let asked = elsewhere.cluster_claim(&world.cluster).await.expect_err("another region");
+    let claimed = elsewhere.claim_cluster(&world.cluster, "other".into()).await.expect_err("another region");
+    let released = elsewhere.release_cluster(&world.cluster, &world.uid).await.expect_err("another region");
     for error in [asked, claimed, released] {
         assert_eq!(error.code, "AnchorConflict");
         assert!(error.message.contains("us-east-1") && error.message.contains("eu-west-1"), "{error:?}");
     }
-    let still = provider_of(&world.cluster).anchor(&world.cluster).await.expect("asked");
-    assert_eq!(still.map(|anchor| anchor.uid), Some(world.uid.clone()));
+    let still = provider_of(&world.cluster).cluster_claim(&world.cluster).await.expect("asked");
+    assert_eq!(still.map(|cluster_claim| cluster_claim.uid), Some(world.uid.clone()));
     // A role without a region tag does not count as one of this region.
     iam(&format!("iam.untag_role(RoleName='kit-{}', TagKeys=['kit:region'])", world.cluster));
-    let untold = provider_of(&world.cluster).anchor(&world.cluster).await.expect_err("no region tag");
+    let untold = provider_of(&world.cluster).cluster_claim(&world.cluster).await.expect_err("no region tag");
     assert!(untold.code == "AnchorConflict" && untold.message.contains("Key=kit:region,Value=us-east-1"), "{untold:?}");
     iam(&format!("iam.tag_role(RoleName='kit-{}', Tags=[dict(Key='kit:region', Value='us-east-1')])", world.cluster));
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }
 
 /// Managers get the role in the instance profile, so a profile with another role is an error.
 #[tokio::test]
 async fn profile_with_another_role_is_a_conflict() {
     let Some((world, _turn)) = turn().await else { return };
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     let (profile, other) = (format!("kit-{}", world.cluster), format!("admin-{}", world.cluster));
     iam(&format!(
         "iam.create_role(RoleName='{other}', AssumeRolePolicyDocument='{{}}')
 iam.create_instance_profile(InstanceProfileName='{profile}')
 iam.add_role_to_instance_profile(InstanceProfileName='{profile}', RoleName='{other}')"
     ));
-    let error = world.provider.ready_anchor(&world::spec(&world)).await.expect_err("the profile has another role");
+    let error = world.provider.ready_claim(&world::spec(&world)).await.expect_err("the profile has another role");
     assert!(error.code == "AnchorConflict" && error.message.contains(&other), "{error:?}");
     iam(&format!("iam.remove_role_from_instance_profile(InstanceProfileName='{profile}', RoleName='{other}')"));
-    world.provider.ready_anchor(&world::spec(&world)).await.expect("ready");
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }
 
 /// Adds permissions that a newer version needs, and keeps manual additions.
@@ -99,8 +99,8 @@ async fn missing_permissions_are_added() {
     let spec = world::spec(&world);
     let renew = || world.provider.renew_rights(&spec);
     assert_eq!(renew().await, Ok(None), "there is no role");
-    world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ready_anchor(&world::spec(&world)).await.expect("ready");
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
     let role = format!("kit-{}", world.cluster);
     let written = || changes().iter().filter(|call| call["action"] == "iam:PutRolePolicy").count();
     assert_eq!((renew().await, written()), (Ok(None), 1), "no permission is missing");
@@ -130,7 +130,7 @@ iam.put_role_policy(RoleName='{role}', PolicyName='kit', PolicyDocument=json.dum
     assert_eq!((renew().await, written()), (Ok(None), 5), "both types are allowed");
     // The manual addition was kept, so that it can be removed now.
     change("remove('ec2:GetConsoleOutput')");
-    world.provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     // A role with this name that Kit did not create is not changed.
     iam(&format!("iam.create_role(RoleName='{role}', AssumeRolePolicyDocument='{{}}')"));
     assert_eq!(renew().await.expect_err("not created by Kit").code, "AnchorConflict");
@@ -149,7 +149,7 @@ print(iam.create_policy(PolicyName='kit-boundary', PolicyDocument=json.dumps(doc
     let boundary = made[0].as_str();
     let fields = [("region", "us-east-1".into()), ("permissions_boundary", boundary.into())];
     let provider = AwsProvider::of(&world.cluster, &world::instance("aws.Provider", &fields)).expect("a provider");
-    provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
+    provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     let role = format!("kit-{}", world.cluster);
     let has = by_hand(&format!(
         "iam = boto3.client('iam')\nprint(iam.get_role(RoleName='{role}')['Role']['PermissionsBoundary']['PermissionsBoundaryArn'])"
@@ -165,7 +165,7 @@ print(iam.create_policy(PolicyName='kit-boundary', PolicyDocument=json.dumps(doc
         "iam = boto3.client('iam')\nprint(iam.get_role(RoleName='{role}')['Role']['PermissionsBoundary']['PermissionsBoundaryArn'])"
     ));
     assert_eq!(has, [boundary]);
-    provider.release_anchor(&world.cluster, &world.uid).await.expect("released");
+    provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     iam(&format!("iam.delete_policy(PolicyArn='{boundary}')"));
 }
 

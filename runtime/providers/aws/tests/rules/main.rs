@@ -1,7 +1,7 @@
 //! Tests of the EC2 rules that Kit depends on, with an EC2 endpoint that injects faults.
 
 mod addresses;
-mod anchor;
+mod cluster_claim;
 mod interfaces;
 mod load_balancers;
 mod machines;
@@ -66,7 +66,7 @@ async fn attached(world: &World, volume: &Volume, machine: &MachineId) {
     let attach = Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() };
     assert_eq!(world.call(attach).await, Outcome::Done);
     until(world, "attached", |seen| {
-        let held = seen.volume_of(&volume.marks.address)?.holder()?;
+        let held = seen.volume_of(&volume.ownership.address)?.holder()?;
         (held.attached && held.machine == *machine).then_some(())
     })
     .await;
@@ -129,9 +129,9 @@ async fn repeated_calls_create_nothing_twice() {
     for call in ["CreateRole", "PutRolePolicy", "CreateInstanceProfile", "AddRoleToInstanceProfile"] {
         fault(&format!("iam:{call}"), "ServiceFailure", 500, true);
     }
-    let anchor = world.provider.claim_anchor(&world.cluster, world.uid.clone()).await.expect("claimed");
-    assert_eq!(anchor.uid, world.uid);
-    world.provider.ready_anchor(&world::spec(&world)).await.expect("ready");
+    let cluster_claim = world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    assert_eq!(cluster_claim.uid, world.uid);
+    world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
     let create_volume = world.create_volume("managers.m1");
     let create_machine = Action::CreateMachine(Arc::new(world.request("managers.m1", 1, Some(world.ip(1)))));
     for (action, call) in [(create_volume, "CreateVolume"), (create_machine, "RunInstances")] {

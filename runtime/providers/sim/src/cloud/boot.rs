@@ -77,8 +77,9 @@ impl SimCloud {
             let Some(volume) = held else {
                 return (BootFinding::Refused("the volume is not attached".to_owned()), None);
             };
-            if volume.marks.uid != boot.uid || volume.marks.address != boot.address {
-                let why = format!("volume {} belongs to {}, not to {}", volume.id, volume.marks.address, boot.address);
+            if volume.ownership.uid != boot.uid || volume.ownership.address != boot.address {
+                let why =
+                    format!("volume {} belongs to {}, not to {}", volume.id, volume.ownership.address, boot.address);
                 return (BootFinding::Refused(why), None);
             }
             if volume.retired {
@@ -138,7 +139,7 @@ impl SimCloud {
         if machine.boot.has_volume {
             let address = machine.boot.address.clone();
             if let Some(volume) = self.attached_volume(key).and_then(|volume| self.volumes.get_mut(&volume)) {
-                if volume.marks.address != address {
+                if volume.ownership.address != address {
                     self.history.violated("I18", format!("{address} keeps its state on {}", volume.id));
                 }
                 volume.disk.swarm = Some(state);

@@ -235,10 +235,10 @@ impl SimCloud {
 
     fn impersonate(&mut self, address: &Address) -> Result<(), CloudFaultError> {
         let key = self.machine_at(address)?;
-        let claim = self
-            .machines
-            .get(&key)
-            .map(|machine| Claim { address: machine.marks.address.clone(), generation: machine.marks.generation });
+        let claim = self.machines.get(&key).map(|machine| Claim {
+            address: machine.ownership.address.clone(),
+            generation: machine.ownership.generation,
+        });
         let is_worker = |machine: &&SimMachine| machine.engine_runs() && !machine.boot.manager;
         let worker = self.machines.values().filter(is_worker).find_map(|machine| machine.node);
         let entry = self.swarm.as_mut().zip(worker).and_then(|(swarm, worker)| swarm.entries.get_mut(&worker));
@@ -302,7 +302,7 @@ impl SimCloud {
     }
 
     fn volume_of_member(&self, address: &Address) -> Option<Key> {
-        let volumes = self.volumes.iter().filter(|(_, volume)| volume.marks.address == *address && !volume.retired);
+        let volumes = self.volumes.iter().filter(|(_, volume)| volume.ownership.address == *address && !volume.retired);
         volumes.max_by_key(|(_, volume)| volume.made_ms).map(|(key, _)| *key)
     }
 

@@ -24,37 +24,37 @@ fn failed(code: &str, message: impl Into<String>) -> ProviderError {
 impl SimCloud {
     /// Returns the claim on the cluster name `cluster`, if any.
     #[must_use]
-    pub fn anchor(&self, cluster: &str) -> Option<ClusterClaim> {
+    pub fn cluster_claim(&self, cluster: &str) -> Option<ClusterClaim> {
         self.claims.get(cluster).cloned()
     }
 
     /// Claims a cluster name. If it is already claimed, the existing claim is returned.
-    pub fn claim_anchor(&mut self, cluster: &str, uid: ClusterUid, now_ms: u64) -> ClusterClaim {
+    pub fn claim_cluster(&mut self, cluster: &str, uid: ClusterUid, now_ms: u64) -> ClusterClaim {
         self.advance(now_ms);
-        if let Some(anchor) = self.claims.get(cluster) {
-            return anchor.clone();
+        if let Some(cluster_claim) = self.claims.get(cluster) {
+            return cluster_claim.clone();
         }
         self.touch();
-        let anchor = ClusterClaim { uid };
-        self.claims.insert(cluster.to_owned(), anchor.clone());
-        anchor
+        let cluster_claim = ClusterClaim { uid };
+        self.claims.insert(cluster.to_owned(), cluster_claim.clone());
+        cluster_claim
     }
 
     /// Releases a cluster name, unless another cluster has claimed it.
     ///
     /// # Errors
     /// When another UID has claimed the name.
-    pub fn release_anchor(&mut self, cluster: &str, uid: &ClusterUid, now_ms: u64) -> Result<(), ProviderError> {
+    pub fn release_cluster(&mut self, cluster: &str, uid: &ClusterUid, now_ms: u64) -> Result<(), ProviderError> {
         self.advance(now_ms);
         match self.claims.get(cluster) {
             None => Ok(()),
-            Some(anchor) if anchor.uid == *uid => {
+            Some(cluster_claim) if cluster_claim.uid == *uid => {
                 self.claims.remove(cluster);
                 self.touch();
                 Ok(())
             }
-            Some(anchor) => {
-                Err(failed("AnchorConflict", format!("cluster name {cluster} is claimed by {}", anchor.uid)))
+            Some(cluster_claim) => {
+                Err(failed("AnchorConflict", format!("cluster name {cluster} is claimed by {}", cluster_claim.uid)))
             }
         }
     }
@@ -89,12 +89,12 @@ impl SimCloud {
         let machines = self
             .machines
             .iter()
-            .filter(|(key, machine)| machine.marks.uid == *uid && shown(**key) && !lag(**key, machine.made_ms))
+            .filter(|(key, machine)| machine.ownership.uid == *uid && shown(**key) && !lag(**key, machine.made_ms))
             .map(|(key, machine)| shown_machine(machine, now, lag(*key, machine.since_ms)))
             .collect();
         let volumes = |retired: bool| {
             let found = self.volumes.iter().filter(move |(key, volume)| {
-                let ours = volume.marks.uid == *uid && volume.retired == retired;
+                let ours = volume.ownership.uid == *uid && volume.retired == retired;
                 ours && shown(**key) && !lag(**key, volume.made_ms)
             });
             found.map(|(key, volume)| shown_volume(volume, lag(*key, volume.since_ms))).collect()
@@ -133,8 +133,8 @@ impl SimCloud {
     /// Returns the snapshots of a member's volumes, the newest first. `at` is the start time of the request.
     #[must_use]
     pub fn snapshots(&self, uid: &ClusterUid, address: &Address, at: Now) -> Vec<Snapshot> {
-        let of_member = |marks: &OwnershipTags| marks.uid == *uid && marks.address == *address;
-        let found = self.snapshots.iter().filter(|(_, snapshot)| of_member(&snapshot.marks));
+        let of_member = |ownership: &OwnershipTags| ownership.uid == *uid && ownership.address == *address;
+        let found = self.snapshots.iter().filter(|(_, snapshot)| of_member(&snapshot.ownership));
         let mut found: Vec<Snapshot> = found
             .map(|(key, snapshot)| Snapshot {
                 id: snapshot_id(*key),
@@ -149,7 +149,7 @@ impl SimCloud {
 
     /// Time of the last snapshot of each volume, or else of its creation.
     fn last_snapshots(&self, uid: &ClusterUid, at: Now) -> BTreeMap<VolumeId, u64> {
-        let volumes = self.volumes.values().filter(|volume| volume.marks.uid == *uid);
+        let volumes = self.volumes.values().filter(|volume| volume.ownership.uid == *uid);
         let mut last: BTreeMap<VolumeId, u64> = volumes.map(|volume| (volume.id.clone(), volume.made_ms)).collect();
         for snapshot in self.snapshots.values() {
             if let Some(last_ms) = last.get_mut(&snapshot.volume) {
@@ -166,11 +166,11 @@ impl SimCloud {
 
     fn details(&self, uid: &ClusterUid, at: Now) -> BTreeMap<String, Details> {
         let created = |made_ms: u64| Some(self.wall_ms(made_ms, at));
-        let machines = self.machines.values().filter(|machine| machine.marks.uid == *uid).map(|machine| {
+        let machines = self.machines.values().filter(|machine| machine.ownership.uid == *uid).map(|machine| {
             let (type_name, created_wall_ms) = (machine.type_name.clone(), created(machine.made_ms));
             (machine.id.to_string(), Details { type_name, created_wall_ms, size: None })
         });
-        let volumes = self.volumes.values().filter(|volume| volume.marks.uid == *uid).map(|volume| {
+        let volumes = self.volumes.values().filter(|volume| volume.ownership.uid == *uid).map(|volume| {
             let (size, created_wall_ms) = (volume.size.clone(), created(volume.made_ms));
             (volume.id.to_string(), Details { size, created_wall_ms, type_name: None })
         });
@@ -191,9 +191,11 @@ impl SimCloud {
     fn unmanaged_at(&self, ip: IpAddr, uid: &ClusterUid) -> Option<String> {
         match self.ips.get(&ip)? {
             IpHolder::UnmanagedResource(what) => Some(what.clone()),
-            IpHolder::Machine(key) => {
-                self.machines.get(key).filter(|machine| machine.marks.uid != *uid).map(|machine| machine.id.to_string())
-            }
+            IpHolder::Machine(key) => self
+                .machines
+                .get(key)
+                .filter(|machine| machine.ownership.uid != *uid)
+                .map(|machine| machine.id.to_string()),
         }
     }
 
@@ -222,7 +224,7 @@ impl SimCloud {
         if self.resources.get(address).is_none_or(|resource| resource.uid != *uid) {
             return Ok(());
         }
-        if self.machines.values().any(|machine| machine.marks.uid == *uid && !machine.state.is_terminal()) {
+        if self.machines.values().any(|machine| machine.ownership.uid == *uid && !machine.state.is_terminal()) {
             return Err(failed("DependencyViolation", format!("{address} is still used by machines")));
         }
         self.resources.remove(address);
@@ -236,7 +238,8 @@ impl SimCloud {
     /// When it is attached to a machine, or does not exist in this cluster.
     pub fn remove_volume(&mut self, uid: &ClusterUid, volume: &VolumeId, now_ms: u64) -> Result<(), ProviderError> {
         self.advance(now_ms);
-        let found = volume_key(volume).filter(|key| self.volumes.get(key).is_some_and(|held| held.marks.uid == *uid));
+        let found =
+            volume_key(volume).filter(|key| self.volumes.get(key).is_some_and(|held| held.ownership.uid == *uid));
         let Some(key) = found else {
             return Err(failed("InvalidVolume.NotFound", format!("volume {volume} does not exist in this cluster")));
         };
@@ -258,7 +261,7 @@ fn shown_machine(machine: &SimMachine, now: u64, lags: bool) -> Machine {
         // `before` is an earlier true state, so a listing never shows a state that did not occur.
         machine.before.filter(|_| lags).unwrap_or(machine.state)
     };
-    Machine { id: machine.id.clone(), marks: machine.marks.clone(), state, ip: machine.ip }
+    Machine { id: machine.id.clone(), ownership: machine.ownership.clone(), state, ip: machine.ip }
 }
 
 fn shown_volume(volume: &SimVolume, lags: bool) -> Volume {
@@ -266,7 +269,7 @@ fn shown_volume(volume: &SimVolume, lags: bool) -> Volume {
     let held = |machine, attached| VolumeState::Held(Attachment { machine: machine_id(machine), attached });
     Volume {
         id: volume.id.clone(),
-        marks: volume.marks.clone(),
+        ownership: volume.ownership.clone(),
         state: match state {
             SimVolumeState::Creating => VolumeState::Creating,
             SimVolumeState::Available => VolumeState::Available,

@@ -28,7 +28,7 @@ impl SimCloud {
         let key = self.next_key();
         let machine = SimMachine {
             id: machine_id(key),
-            marks: OwnershipTags {
+            ownership: OwnershipTags {
                 uid: uid.clone(),
                 address: request.address.clone(),
                 generation: request.generation,
@@ -157,10 +157,10 @@ impl SimCloud {
 
     pub(super) fn machine_forgotten(&mut self, key: Key) {
         let Some(machine) = self.machines.remove(&key) else { return };
-        if let Some(keys) = self.by_address.get_mut(&machine.marks.address) {
+        if let Some(keys) = self.by_address.get_mut(&machine.ownership.address) {
             keys.retain(|other| *other != key);
             if keys.is_empty() {
-                self.by_address.remove(&machine.marks.address);
+                self.by_address.remove(&machine.ownership.address);
             }
         }
         for volume in self.volumes_on(key) {
@@ -169,11 +169,11 @@ impl SimCloud {
         self.touch();
     }
 
-    pub(super) fn make_volume(&mut self, marks: OwnershipTags, size: Option<&str>, disk: Disk) -> Key {
+    pub(super) fn make_volume(&mut self, ownership: OwnershipTags, size: Option<&str>, disk: Disk) -> Key {
         let key = self.next_key();
         let volume = SimVolume {
             id: volume_id(key),
-            marks,
+            ownership,
             state: SimVolumeState::Creating,
             since_ms: self.now_ms,
             before: None,

@@ -93,14 +93,14 @@ impl SimCloud {
                     return Ok(());
                 }
                 let disk = snapshot.as_ref().map_or(Ok(Disk::default()), |snapshot| self.disk_of(uid, snapshot))?;
-                let marks = OwnershipTags {
+                let ownership = OwnershipTags {
                     uid: uid.clone(),
                     address: address.clone(),
                     generation: *generation,
                     content: ContentHash::of(&[&fields]),
                     token: token.clone(),
                 };
-                let key = self.make_volume(marks, properties.get("size").and_then(Value::as_str), disk);
+                let key = self.make_volume(ownership, properties.get("size").and_then(Value::as_str), disk);
                 self.note_token(token, request, volume_id(key).to_string());
                 Ok(())
             }
@@ -355,8 +355,8 @@ impl SimCloud {
     fn take_snapshot(&mut self, uid: &ClusterUid, volume: &VolumeId, keep: u32) -> Result<(), CallError> {
         let key = self.volume_for(uid, volume)?;
         let Some(found) = self.volumes.get(&key) else { return Err(no_such_volume(volume)) };
-        let (marks, disk) = (found.marks.clone(), found.disk.clone());
-        let snapshot = SimSnapshot { volume: volume.clone(), marks, at_ms: self.now_ms, disk };
+        let (ownership, disk) = (found.ownership.clone(), found.disk.clone());
+        let snapshot = SimSnapshot { volume: volume.clone(), ownership, at_ms: self.now_ms, disk };
         let key = self.next_key();
         self.snapshots.insert(key, snapshot);
         let own = self.snapshots.iter().filter(|(_, snapshot)| snapshot.volume == *volume);
@@ -370,7 +370,7 @@ impl SimCloud {
 
     fn disk_of(&self, uid: &ClusterUid, snapshot: &SnapshotId) -> Result<Disk, CallError> {
         let found = snapshot_key(snapshot).and_then(|key| self.snapshots.get(&key));
-        let found = found.filter(|found| found.marks.uid == *uid);
+        let found = found.filter(|found| found.ownership.uid == *uid);
         found.map(|found| found.disk.clone()).ok_or_else(|| {
             let why = format!("snapshot {snapshot} does not exist");
             refusal(ErrorClass::Fatal, "InvalidSnapshot.NotFound", why)
@@ -384,7 +384,7 @@ impl SimCloud {
             return Err(refusal(ErrorClass::Fatal, "InvalidInstanceID.NotFound", why));
         };
         let state = found.state;
-        if found.marks.uid != *uid {
+        if found.ownership.uid != *uid {
             self.history.violated("I9", format!("{machine} does not carry the mark of {uid}"));
         }
         Ok((key, state))
@@ -393,7 +393,7 @@ impl SimCloud {
     fn volume_for(&mut self, uid: &ClusterUid, volume: &VolumeId) -> Result<Key, CallError> {
         let found = volume_key(volume).and_then(|key| Some((key, self.volumes.get(&key)?)));
         let Some((key, found)) = found else { return Err(no_such_volume(volume)) };
-        if found.marks.uid != *uid {
+        if found.ownership.uid != *uid {
             self.history.violated("I9", format!("{volume} does not carry the mark of {uid}"));
         }
         Ok(key)

@@ -117,7 +117,7 @@ impl SimCloud {
 
     /// Returns the running machine of a member with its volume.
     fn service_machine(&self, address: &Address) -> Option<(Key, Key)> {
-        let runs = |machine: &SimMachine| self.runs_service(machine) && machine.marks.address == *address;
+        let runs = |machine: &SimMachine| self.runs_service(machine) && machine.ownership.address == *address;
         let key = self.by_address.get(address)?.iter().find(|key| self.machines.get(key).is_some_and(runs))?;
         Some((*key, self.attached_volume(*key)?))
     }
@@ -126,7 +126,7 @@ impl SimCloud {
     fn service_clusters(&self, group: &str) -> BTreeMap<BTreeSet<Address>, ServiceCluster> {
         let mut clusters: BTreeMap<BTreeSet<Address>, ServiceCluster> = BTreeMap::new();
         let machines = self.machines.values().filter(|machine| self.runs_service(machine));
-        for address in machines.map(|machine| &machine.marks.address).filter(|address| address.group() == group) {
+        for address in machines.map(|machine| &machine.ownership.address).filter(|address| address.group() == group) {
             let disk =
                 self.service_machine(address).and_then(|(_, volume)| self.volumes.get(&volume)?.disk.service.clone());
             let Some(disk) = disk else { continue };
@@ -143,7 +143,7 @@ impl SimCloud {
     pub(crate) fn service_reports(&self) -> Vec<(Address, BootFinding)> {
         let machines = self.machines.values().filter(|machine| self.runs_service(machine));
         let report = |machine: &SimMachine| {
-            let address = &machine.marks.address;
+            let address = &machine.ownership.address;
             let clusters = self.service_clusters(address.group());
             let own = clusters.values().find(|cluster| cluster.running.contains(address));
             let is_healthy = own.is_some_and(|own| own.has_quorum() && own.members().any(|member| member == address));

@@ -122,7 +122,7 @@ impl SimCloud {
 
     /// Volumes of `address` that are not retired.
     pub fn volumes_at<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a SimVolume> {
-        self.volumes().filter(move |volume| !volume.retired && volume.marks.address == *address)
+        self.volumes().filter(move |volume| !volume.retired && volume.ownership.address == *address)
     }
 
     /// True if the volume of the machine's member is attached to it.
@@ -130,7 +130,7 @@ impl SimCloud {
     pub fn has_own_volume(&self, machine: &SimMachine) -> bool {
         let key = machine_key(&machine.id);
         let is_attached = |volume: &SimVolume| key.is_some_and(|key| volume.state == SimVolumeState::Attached(key));
-        self.volumes_at(&machine.marks.address).any(is_attached)
+        self.volumes_at(&machine.ownership.address).any(is_attached)
     }
 
     /// Returns the machine that `volume` is attached to, being attached to or being detached from.

@@ -94,16 +94,16 @@ impl SimProvider {
 
 #[async_trait]
 impl Provider for SimProvider {
-    async fn anchor(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        self.request(|cloud, _| Ok(cloud.anchor(cluster)))
+    async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+        self.request(|cloud, _| Ok(cloud.cluster_claim(cluster)))
     }
 
-    async fn claim_anchor(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
-        self.request(|cloud, now_ms| Ok(cloud.claim_anchor(cluster, uid, now_ms)))
+    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+        self.request(|cloud, now_ms| Ok(cloud.claim_cluster(cluster, uid, now_ms)))
     }
 
-    async fn release_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.request(|cloud, now_ms| cloud.release_anchor(cluster, uid, now_ms))
+    async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+        self.request(|cloud, now_ms| cloud.release_cluster(cluster, uid, now_ms))
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
@@ -193,16 +193,16 @@ impl SimMember {
 
 #[async_trait]
 impl Provider for SimMember {
-    async fn anchor(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        self.provider.anchor(cluster).await
+    async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
+        self.provider.cluster_claim(cluster).await
     }
 
-    async fn claim_anchor(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
-        self.provider.claim_anchor(cluster, uid).await
+    async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
+        self.provider.claim_cluster(cluster, uid).await
     }
 
-    async fn release_anchor(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.provider.release_anchor(cluster, uid).await
+    async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
+        self.provider.release_cluster(cluster, uid).await
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
@@ -232,7 +232,7 @@ impl Provider for SimMember {
 
 #[async_trait]
 impl LeaderDetector for SimMember {
-    async fn look(&self) -> Leadership {
+    async fn observe(&self) -> Leadership {
         self.ask(SimCloud::leadership).unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
     }
 }
@@ -261,17 +261,17 @@ impl SwarmControl for SimMember {
 
 #[async_trait]
 impl SpecStore for SimMember {
-    async fn head(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        self.ask(SimCloud::head)?
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+        self.ask(SimCloud::cluster_state)?
     }
 
-    async fn create_head(&self, head: &ClusterState) -> CommitResult {
-        self.ask(|cloud, member, now_ms| cloud.create_head(member, head, now_ms))
+    async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
+        self.ask(|cloud, member, now_ms| cloud.create_state(member, cluster_state, now_ms))
             .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 
-    async fn update_head(&self, base: StateVersion, head: &ClusterState) -> CommitResult {
-        self.ask(|cloud, member, now_ms| cloud.update_head(member, base, head, now_ms))
+    async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
+        self.ask(|cloud, member, now_ms| cloud.update_state(member, base, cluster_state, now_ms))
             .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 

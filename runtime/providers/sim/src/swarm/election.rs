@@ -157,7 +157,7 @@ impl SimCloud {
         let claim_ms = self.settings.claim.pick(&mut self.random);
         if let Some(swarm) = &mut self.swarm {
             if is_partitioned {
-                let claim = StaleLeader { until_ms: now + claim_ms, head: swarm.head.clone(), nodes };
+                let claim = StaleLeader { until_ms: now + claim_ms, cluster_state: swarm.cluster_state.clone(), nodes };
                 swarm.stale_leaders.insert(leader, claim);
             }
             swarm.leader = None;

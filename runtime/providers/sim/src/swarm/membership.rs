@@ -43,7 +43,7 @@ impl SimCloud {
             uncommitted: Vec::new(),
             waiting: BTreeSet::new(),
             redeemed: BTreeMap::new(),
-            head: None,
+            cluster_state: None,
             next_version: 10,
             revisions: BTreeMap::new(),
         });
@@ -162,13 +162,13 @@ impl SimCloud {
         if swarm.leader.is_none() || swarm.home != island {
             return;
         }
-        let Some(head) = &swarm.head else { return };
-        let intent = head.value.intent(&address).filter(|intent| intent.generation == generation);
+        let Some(cluster_state) = &swarm.cluster_state else { return };
+        let intent = cluster_state.value.intent(&address).filter(|intent| intent.generation == generation);
         let begun = intent.map(|intent| intent.begun_wall_ms);
         if begun.is_none_or(|begun_ms| now > begun_ms.saturating_add(ticket_ms)) {
             return;
         }
-        if formed && !head.value.approvals.contains(&Approval::Rejoin(address.clone())) {
+        if formed && !cluster_state.value.approvals.contains(&Approval::Rejoin(address.clone())) {
             return;
         }
         // A ticket is valid only for the first machine that uses it.

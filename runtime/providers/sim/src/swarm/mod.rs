@@ -51,7 +51,8 @@ pub(crate) struct Swarm {
     pub(crate) waiting: BTreeSet<Key>,
     /// Machine that used the join ticket of an address and generation.
     pub(crate) redeemed: BTreeMap<Address, (Generation, MachineId)>,
-    pub(crate) head: Option<Versioned<Arc<ClusterState>>>,
+    #[serde(rename = "head")]
+    pub(crate) cluster_state: Option<Versioned<Arc<ClusterState>>>,
     pub(crate) next_version: u64,
     pub(crate) revisions: BTreeMap<RevisionId, StoredRevision>,
 }
@@ -90,7 +91,8 @@ pub(crate) struct Link {
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct StaleLeader {
     pub(crate) until_ms: u64,
-    pub(crate) head: Option<Versioned<Arc<ClusterState>>>,
+    #[serde(rename = "head")]
+    pub(crate) cluster_state: Option<Versioned<Arc<ClusterState>>>,
     pub(crate) nodes: Arc<SwarmView>,
 }
 
@@ -117,7 +119,11 @@ pub(crate) struct StoredRevision {
 /// Content of a write.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Write {
-    ClusterState { base: Option<StateVersion>, head: Arc<ClusterState> },
+    ClusterState {
+        base: Option<StateVersion>,
+        #[serde(rename = "head")]
+        cluster_state: Arc<ClusterState>,
+    },
     Call(Action),
 }
 

@@ -33,32 +33,40 @@ impl SimCloud {
     ///
     /// # Errors
     /// When Docker on `via` does not answer, is not a manager, or has no leader.
-    pub fn head(&mut self, via: &Address, now_ms: u64) -> Result<Option<Versioned<ClusterState>>, StoreError> {
+    pub fn cluster_state(&mut self, via: &Address, now_ms: u64) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         self.advance(now_ms);
-        let owned =
-            |head: &Versioned<Arc<ClusterState>>| Versioned { version: head.version, value: (*head.value).clone() };
+        let owned = |cluster_state: &Versioned<Arc<ClusterState>>| Versioned {
+            version: cluster_state.version,
+            value: (*cluster_state.value).clone(),
+        };
         match self.readable_state(via)? {
             // A partitioned leader answers with its outdated state.
-            Some(key) => {
-                Ok(self.swarm.as_ref().and_then(|swarm| swarm.stale_leaders.get(&key)?.head.as_ref()).map(owned))
-            }
-            None => Ok(self.swarm.as_ref().and_then(|swarm| swarm.head.as_ref()).map(owned)),
+            Some(key) => Ok(self
+                .swarm
+                .as_ref()
+                .and_then(|swarm| swarm.stale_leaders.get(&key)?.cluster_state.as_ref())
+                .map(owned)),
+            None => Ok(self.swarm.as_ref().and_then(|swarm| swarm.cluster_state.as_ref()).map(owned)),
         }
     }
 
     /// Returns only the version of the cluster state, which is cheap.
     ///
     /// # Errors
-    /// See [`Self::head`].
-    pub fn head_version(&mut self, via: &Address, now_ms: u64) -> Result<Option<StateVersion>, StoreError> {
+    /// See [`Self::cluster_state`].
+    pub fn state_version(&mut self, via: &Address, now_ms: u64) -> Result<Option<StateVersion>, StoreError> {
         self.advance(now_ms);
         match self.readable_state(via)? {
             Some(key) => Ok(self
                 .swarm
                 .as_ref()
-                .and_then(|swarm| swarm.stale_leaders.get(&key)?.head.as_ref())
-                .map(|head| head.version)),
-            None => Ok(self.swarm.as_ref().and_then(|swarm| swarm.head.as_ref()).map(|head| head.version)),
+                .and_then(|swarm| swarm.stale_leaders.get(&key)?.cluster_state.as_ref())
+                .map(|cluster_state| cluster_state.version)),
+            None => Ok(self
+                .swarm
+                .as_ref()
+                .and_then(|swarm| swarm.cluster_state.as_ref())
+                .map(|cluster_state| cluster_state.version)),
         }
     }
 
@@ -75,26 +83,35 @@ impl SimCloud {
     }
 
     /// Creates the cluster state through Docker on `via`.
-    pub fn create_head(&mut self, via: &Address, head: &ClusterState, now_ms: u64) -> CommitResult {
+    pub fn create_state(&mut self, via: &Address, cluster_state: &ClusterState, now_ms: u64) -> CommitResult {
         self.advance(now_ms);
-        self.write_head(via, None, head)
+        self.write_state(via, None, cluster_state)
     }
 
     /// Replaces version `base` of the cluster state through Docker on `via`.
-    pub fn update_head(&mut self, via: &Address, base: StateVersion, head: &ClusterState, now_ms: u64) -> CommitResult {
+    pub fn update_state(
+        &mut self,
+        via: &Address,
+        base: StateVersion,
+        cluster_state: &ClusterState,
+        now_ms: u64,
+    ) -> CommitResult {
         self.advance(now_ms);
-        self.write_head(via, Some(base), head)
+        self.write_state(via, Some(base), cluster_state)
     }
 
-    fn write_head(&mut self, via: &Address, base: Option<StateVersion>, head: &ClusterState) -> CommitResult {
-        if let Err(error @ StateError::TooLarge { .. }) = head.to_bytes() {
+    fn write_state(&mut self, via: &Address, base: Option<StateVersion>, cluster_state: &ClusterState) -> CommitResult {
+        if let Err(error @ StateError::TooLarge { .. }) = cluster_state.to_bytes() {
             return CommitResult::Unknown(error.to_string());
         }
         self.touch();
         match self.raft_state(via) {
-            RaftState::Leader | RaftState::Follower => self.commit_head(base, Arc::new(head.clone())),
+            RaftState::Leader | RaftState::Follower => self.commit_state(base, Arc::new(cluster_state.clone())),
             RaftState::StaleLeader => {
-                self.keep_uncommitted(via, Write::ClusterState { base, head: Arc::new(head.clone()) });
+                self.keep_uncommitted(
+                    via,
+                    Write::ClusterState { base, cluster_state: Arc::new(cluster_state.clone()) },
+                );
                 CommitResult::Unknown(TIMED_OUT.to_owned())
             }
             RaftState::Down => CommitResult::Unknown(format!("Docker on {via} does not answer")),
@@ -104,15 +121,15 @@ impl SimCloud {
         }
     }
 
-    fn commit_head(&mut self, base: Option<StateVersion>, head: Arc<ClusterState>) -> CommitResult {
+    fn commit_state(&mut self, base: Option<StateVersion>, cluster_state: Arc<ClusterState>) -> CommitResult {
         let Some(swarm) = &mut self.swarm else { return CommitResult::Stale };
-        if swarm.head.as_ref().map(|head| head.version) != base {
+        if swarm.cluster_state.as_ref().map(|cluster_state| cluster_state.version) != base {
             return CommitResult::Stale;
         }
         swarm.next_version += 1;
         let version = StateVersion(swarm.next_version);
-        swarm.head = Some(Versioned { version, value: Arc::clone(&head) });
-        self.history.committed(head);
+        swarm.cluster_state = Some(Versioned { version, value: Arc::clone(&cluster_state) });
+        self.history.committed(cluster_state);
         self.retry_joins();
         CommitResult::Committed(version)
     }
@@ -166,8 +183,8 @@ impl SimCloud {
 
     fn commit_late(&mut self, entry: UncommittedWrite) {
         match entry.write {
-            Write::ClusterState { base, head } => {
-                self.commit_head(base, head);
+            Write::ClusterState { base, cluster_state } => {
+                self.commit_state(base, cluster_state);
             }
             Write::Call(action) => {
                 let _late = self.apply_to_swarm(&action);
@@ -240,7 +257,8 @@ impl SimCloud {
 impl Swarm {
     /// Deletes the oldest revisions that the cluster state does not reference, down to the minimum number.
     fn prune(&mut self, now_ms: u64) {
-        let named: BTreeSet<&RevisionId> = self.head.iter().flat_map(|head| head.value.revisions()).collect();
+        let named: BTreeSet<&RevisionId> =
+            self.cluster_state.iter().flat_map(|cluster_state| cluster_state.value.revisions()).collect();
         let mut old: Vec<(u64, RevisionId)> = self
             .revisions
             .iter()

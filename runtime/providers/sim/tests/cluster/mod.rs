@@ -71,7 +71,7 @@ impl TestCluster {
         cluster.size = size;
         cluster.create_manager(1, 0, true);
         let first = ClusterState::first(cluster.uid.clone(), "sha256:1".into());
-        assert!(matches!(cluster.cloud.create_head(&member(1), &first, cluster.now), CommitResult::Committed(_)));
+        assert!(matches!(cluster.cloud.create_state(&member(1), &first, cluster.now), CommitResult::Committed(_)));
         let volume = cluster.volume(1);
         assert_eq!(cluster.call("managers.m1", Action::MarkFormed { volume }), Outcome::Done);
         for number in 2..=size {
@@ -199,8 +199,8 @@ impl TestCluster {
     /// Commits the operation that creates `address`, as the leader does before its requests.
     pub fn commit_creation(&mut self, address: &Address, generation: u64) {
         let via = self.cloud.leader().expect("a leader");
-        let head = self.cloud.head(&via, self.now).expect("readable").expect("a cluster state");
-        let mut next = head.value;
+        let cluster_state = self.cloud.cluster_state(&via, self.now).expect("readable").expect("a cluster state");
+        let mut next = cluster_state.value;
         next.epoch = Epoch(next.epoch.0.max(generation));
         next.operations.insert(
             address.clone(),
@@ -215,7 +215,7 @@ impl TestCluster {
                 begun_wall_ms: self.now,
             },
         );
-        let result = self.cloud.update_head(&via, head.version, &next, self.now);
+        let result = self.cloud.update_state(&via, cluster_state.version, &next, self.now);
         assert!(matches!(result, CommitResult::Committed(_)), "{result:?}");
     }
 
@@ -235,7 +235,7 @@ impl TestCluster {
 
     pub fn volume(&self, number: u8) -> VolumeId {
         let address = member(number);
-        let found = self.cloud.volumes().find(|volume| volume.marks.address == address && !volume.retired);
+        let found = self.cloud.volumes().find(|volume| volume.ownership.address == address && !volume.retired);
         found.expect("a volume").id.clone()
     }
 
@@ -260,7 +260,8 @@ impl TestCluster {
     }
 
     pub fn epoch_at(&mut self, number: u8) -> u64 {
-        let head = self.cloud.head(&member(number), self.now).expect("readable").expect("a cluster state");
-        head.value.epoch.0
+        let cluster_state =
+            self.cloud.cluster_state(&member(number), self.now).expect("readable").expect("a cluster state");
+        cluster_state.value.epoch.0
     }
 }

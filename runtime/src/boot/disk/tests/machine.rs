@@ -149,7 +149,7 @@ impl Machine {
             place: &place,
             memory: self.path("state/disk.json"),
             shown,
-            patience: it.patience,
+            time_limit: it.time_limit,
             // Only inotify events cause a new search.
             search_interval: Duration::from_secs(3600),
         };
@@ -210,13 +210,13 @@ pub(super) struct Boot {
     pub(super) uid: &'static str,
     pub(super) member: &'static str,
     pub(super) disk: BootDisk,
-    pub(super) patience: Duration,
+    pub(super) time_limit: Duration,
 }
 
 /// Returns the input for the volume `vol1` of `managers.m1`.
 pub(super) fn told(is_new: bool) -> Boot {
     let disk = BootDisk { serial: "vol1".to_owned(), device: None, bytes: None, is_new };
-    Boot { uid: "u", member: "managers.m1", disk, patience: Duration::ZERO }
+    Boot { uid: "u", member: "managers.m1", disk, time_limit: Duration::ZERO }
 }
 
 pub(super) const ID: Option<&str> = Some("nvme-Amazon_Elastic_Block_Store_vol1");

@@ -205,8 +205,8 @@ async fn old_unused_revisions_are_pruned() {
     for one in &bytes {
         world.store.put_revision(&revision_of(one), one).await.unwrap();
     }
-    let head = ClusterState::first("contract".into(), revision_of(&bytes[0]));
-    assert!(matches!(world.store.create_head(&head).await, CommitResult::Committed(_)));
+    let cluster_state = ClusterState::first("contract".into(), revision_of(&bytes[0]));
+    assert!(matches!(world.store.create_state(&cluster_state).await, CommitResult::Committed(_)));
     world.store.put_revision(&revision_of(b"young"), b"young").await.unwrap();
     assert_eq!(world.store.revisions().await.unwrap().len(), 15, "no revision is old enough");
     let age = |spec: &mut Value| {
