@@ -4,7 +4,7 @@ mod world;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kit_docker::{BOOT_DOCUMENT, EngineProxy, KITC, MACHINE_SOCKET, REVISION, USER_DATA};
 use kit_graph::Value;
@@ -35,6 +35,20 @@ fn refused(outcome: Outcome) -> (ErrorClass, String, String) {
     match outcome {
         Outcome::Refused(error) => (error.class, error.code, error.message),
         other => panic!("expected a refusal: {other:?}"),
+    }
+}
+
+/// Repeats a `docker` command until its output contains `text`, for at most two minutes. Returns the last output.
+///
+/// A container counts as running before its first process has written anything.
+async fn wait_for_output(world: &World, command: &[&str], text: &str) -> String {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    loop {
+        let output = world.docker(command).unwrap_or_default();
+        if output.contains(text) || Instant::now() > deadline {
+            return output;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
@@ -100,14 +114,7 @@ async fn new_machine_has_its_boot_files() {
     assert_eq!(listed.as_deref(), Some(id));
     assert!(on(&["mount", "-t", "tmpfs", "none", "/mnt"]).is_some(), "a machine may mount");
     // The machine runs its user data.
-    let mut log = String::new();
-    for _ in 0..50 {
-        log = on(&["cat", "/var/log/cloud-init-output.log"]).unwrap_or_default();
-        if log.contains("user-data ended") {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    let log = wait_for_output(&world, &["exec", id, "cat", "/var/log/cloud-init-output.log"], "user-data ended").await;
     assert!(log.contains("user-data begins"), "{log}");
     let ran = format!("kitc boot {BOOT_DOCUMENT}");
     assert_eq!(on(&["cat", "/var/lib/kit/ran"]).as_deref(), Some(ran.as_str()), "{log}");
@@ -197,20 +204,17 @@ async fn image_without_user_data_runs_kitc_first() {
     };
     let made = given.send(&world.uid, &call, &|| Ok(())).await;
     let machine = world.list().await.machines.pop();
-    let inspect = |id: &str, format: &str| world.docker(&["inspect", "-f", format, id]);
-    let seen = machine.as_ref().and_then(|machine| {
-        let id = machine.id.as_str();
-        let format = "{{.HostConfig.Init}} {{.HostConfig.RestartPolicy.Name}} {{.HostConfig.LogConfig.Type}} {{.Config.StopSignal}}";
-        Some((inspect(id, format)?, world.docker(&["logs", id])?))
-    });
-    // Remove the containers before the image.
     let id = machine.as_ref().map(|machine| machine.id.as_str().to_owned()).unwrap_or_default();
+    let format = "{{.HostConfig.Init}} {{.HostConfig.RestartPolicy.Name}} {{.HostConfig.LogConfig.Type}} {{.Config.StopSignal}}";
+    let settings = world.docker(&["inspect", "-f", format, &id]);
+    let log = wait_for_output(&world, &["logs", &id], "boot").await;
+    // Remove the containers before the image.
     let _ = world.docker(&["rm", "-fv", &id, &base]);
     let _ = world.docker(&["rmi", &plain]);
     assert_eq!(made, Outcome::Done);
     assert_eq!(machine.map(|machine| machine.state), Some(MachineState::Running));
-    let ran = format!("{KITC} boot --supervise an-entrypoint dockerd");
-    assert_eq!(seen, Some(("true unless-stopped local SIGTERM".to_owned(), ran)));
+    assert_eq!(settings.as_deref(), Some("true unless-stopped local SIGTERM"));
+    assert_eq!(log, format!("{KITC} boot --supervise an-entrypoint dockerd"));
 }
 
 #[tokio::test]
