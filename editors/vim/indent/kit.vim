@@ -28,6 +28,15 @@ function! s:IsText(line, column) abort
   return s:Is(a:line, a:column, '^kit\%(String\|Script\|Comment\|DocComment\|Interpolation\)')
 endfunction
 
+" Returns the first line of the last declaration above the current line, or 0. No bracket is open before it.
+function! s:DeclarationAbove() abort
+  let l:line = v:lnum - 1
+  while l:line > 0 && !(getline(l:line) =~# '^\h' && s:Is(l:line, 1, '^kitDeclaration'))
+    let l:line -= 1
+  endwhile
+  return l:line
+endfunction
+
 function! KitIndent() abort
   let l:line = getline(v:lnum)
   if v:lnum > 1 && s:Is(v:lnum, 1, '^kitScript')
@@ -37,7 +46,7 @@ function! KitIndent() abort
   if l:line =~# '^\s*[]})]'
     call cursor(v:lnum, matchend(l:line, '^\s*') + 1)
   endif
-  let l:opened = searchpairpos('[{(\[]', '', '[})\]]', 'bnW', 's:IsText(line("."), col("."))')
+  let l:opened = searchpairpos('[{(\[]', '', '[})\]]', 'bnW', 's:IsText(line("."), col("."))', s:DeclarationAbove())
   let l:at = l:opened[0] == 0 ? 0 : indent(l:opened[0])
   if l:line =~# '^\s*[]})]'
     return l:at
