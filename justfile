@@ -9,7 +9,7 @@ test *ARGS:
 
 # Tests of EC2: builds the AWS SDK
 test-ec2 *ARGS:
-    cargo test --features aws -p kitc -p kit-aws --test ec2 --test cli {{ARGS}}
+    cargo test --features aws -p kitc -p kit-aws {{ARGS}}
 
 # Format and lints, as in CI
 lint:

@@ -205,7 +205,8 @@ async fn image_without_user_data_runs_kitc_first() {
     let made = given.send(&world.uid, &call, &|| Ok(())).await;
     let machine = world.list().await.machines.pop();
     let id = machine.as_ref().map(|machine| machine.id.as_str().to_owned()).unwrap_or_default();
-    let format = "{{.HostConfig.Init}} {{.HostConfig.RestartPolicy.Name}} {{.HostConfig.LogConfig.Type}} {{.Config.StopSignal}}";
+    let format =
+        "{{.HostConfig.Init}} {{.HostConfig.RestartPolicy.Name}} {{.HostConfig.LogConfig.Type}} {{.Config.StopSignal}}";
     let settings = world.docker(&["inspect", "-f", format, &id]);
     let log = wait_for_output(&world, &["logs", &id], "boot").await;
     // Remove the containers before the image.

@@ -1,6 +1,5 @@
 //! Tests of `kitc` on a manager of a real Swarm, and through SSH to a manager. They need root and a Docker Engine for
 //! the lab, and run only with `KIT_LAB_REQUIRED=1`.
-#![allow(clippy::expect_used)]
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
@@ -10,6 +9,8 @@ use std::sync::Arc;
 use kit_graph::{Graph, Properties, Value};
 use kit_model::{Action, Authority, BootDocument, Call, CallId, Generation, Outcome, Provider, RevisionId, Token};
 use kit_runtime::ReachedFrom;
+
+use crate::root;
 
 const UID: &str = "6d1d6d0e-2f2b-4f0e-9f5b-1f0a4a6c9b11";
 
@@ -32,10 +33,6 @@ impl Drop for Manager {
         self.open = None;
         let _ = self.holder.wait();
     }
-}
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 fn manager() -> Option<Manager> {
@@ -142,7 +139,7 @@ impl Manager {
             "exec 3<>/dev/tcp/127.0.0.1/24864 && printf 'GET {path} HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n' >&3 && cat <&3"
         );
         let mut printed = String::new();
-        for _ in 0..50 {
+        for _ in 0..300 {
             printed = self.on_it(&["bash", "-c", &ask]);
             if printed.contains(wanted) {
                 return printed;

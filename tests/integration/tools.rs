@@ -6,9 +6,7 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
-}
+use crate::root;
 
 fn kitc(arguments: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_kitc")).args(arguments).current_dir(root()).output().expect("kitc runs")

@@ -7,8 +7,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-const EXAMPLE: &str = include_str!("../examples/swarm-aws.kit");
-const ELASTIC_IP: &str = include_str!("../examples/elastic-ip.kit");
+const EXAMPLE: &str = include_str!("../../examples/swarm-aws.kit");
+const ELASTIC_IP: &str = include_str!("../../examples/elastic-ip.kit");
 
 /// Timeout for the start of the first machine.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,7 +1,7 @@
 //! Hostile input: invalid bytes, very long and deeply nested files. Each must give an error with a code and a location, quickly.
 //! The golden file has the output for people, then the JSON output.
 //!
-//! `KIT_UPDATE=1 cargo test --test wrong` updates the golden files; read the difference before you commit it.
+//! `KIT_UPDATE=1 cargo test --test integration wrong::` updates the golden files; read the difference before you commit it.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};

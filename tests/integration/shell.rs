@@ -1,5 +1,4 @@
 //! Tests of `kitc check --shell`: shells check the scripts, and their errors have a position in the Kit file.
-#![allow(clippy::expect_used)]
 
 use std::path::Path;
 use std::process::{Command, Output};

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use kit_graph::{Graph, Properties};
 
-const EXAMPLE: &str = include_str!("../examples/swarm-docker.kit");
+const EXAMPLE: &str = include_str!("../../examples/swarm-docker.kit");
 
 /// Image of the machines. It is built by the test lab.
 const IMAGE: &str = "kit-lab/node";

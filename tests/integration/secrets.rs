@@ -1,5 +1,4 @@
 //! Tests that no output and no file of Kit contains a secret. All secrets contain a canary, which the tests search for.
-#![allow(clippy::expect_used)]
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;

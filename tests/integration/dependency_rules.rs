@@ -7,6 +7,8 @@ use std::sync::OnceLock;
 
 use serde_json::Value;
 
+use crate::root;
+
 /// The crates of the workspace, and those that each may use. A crate may use only earlier ones.
 const MAY_USE: &[(&str, &[&str])] = &[
     ("kit-lang", &[]),
@@ -102,10 +104,6 @@ struct Package {
     direct: BTreeSet<String>,
     /// Direct and indirect dependencies, without those of tests.
     reached: BTreeSet<String>,
-}
-
-fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
 }
 
 fn text<'a>(value: &'a Value, key: &str) -> &'a str {

@@ -1,0 +1,27 @@
+//! Tests that run the `kitc` program. They are one test binary, so that they are linked once and wait at the same time.
+
+use std::path::Path;
+
+mod cli;
+mod clusters;
+mod dependency_rules;
+mod docker;
+mod docs;
+#[cfg(feature = "aws")]
+mod ec2;
+mod emacs;
+mod examples;
+mod formats;
+mod listen;
+mod managers;
+mod metadata;
+mod nvim;
+mod secrets;
+mod shell;
+mod tools;
+mod wrong;
+
+/// The root of the repository.
+fn root() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+}
