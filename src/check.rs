@@ -81,7 +81,7 @@ impl Check {
         let mut findings = Findings::default();
         if let Some(file) = kit_loader::tested(path) {
             self.tests(&file, path, None, &mut findings);
-        } else if let Some(root) = files::load_program(path, &mut findings) {
+        } else if let Some(root) = crate::compile::load_program(path, &mut findings) {
             self.judge(root, &mut findings);
         }
         findings
@@ -89,7 +89,7 @@ impl Check {
 
     /// Checks a test file together with the file that it tests. Returns the source that the diagnostics refer to.
     fn tests(&self, file: &Path, tests: &Path, text: Option<&str>, findings: &mut Findings) -> SourceId {
-        let (root, joined) = files::load_tests(file, tests, text, findings);
+        let (root, joined) = crate::compile::load_tests(file, tests, text, findings);
         if let Some(joined) = joined {
             let found = kit_compiler::check(&mut findings.sources, root);
             findings.add(joined.of_tests(found));
@@ -100,7 +100,7 @@ impl Check {
     /// Applies safe fixes to the file. Returns the remaining diagnostics.
     fn fixed(&self, path: &Path, console: &mut Console) -> Result<Findings, Failure> {
         let mut findings = Findings::default();
-        let (root, unreadable) = files::load(path, &mut findings.sources);
+        let (root, unreadable) = crate::compile::load(path, &mut findings.sources);
         let text = match findings.sources.get(root) {
             Some(source) if unreadable.is_none() => source.text.clone(),
             _ => return Ok(self.one(path)),
@@ -112,7 +112,7 @@ impl Check {
                 return (findings, root);
             }
             let root = findings.sources.add(files::shown(path), text);
-            files::load_modules(path, root, &mut findings);
+            crate::compile::load_modules(path, root, &mut findings);
             self.judge(root, &mut findings);
             (findings, root)
         });
@@ -164,7 +164,7 @@ impl Check {
 /// Returns true for a file that contains only values. Only the file that takes these parameters can check them.
 fn is_of_parameters(path: &Path) -> bool {
     let mut sources = Sources::new();
-    let (source, unreadable) = files::load(path, &mut sources);
+    let (source, unreadable) = crate::compile::load(path, &mut sources);
     if unreadable.is_some() {
         return false;
     }

@@ -1,14 +1,17 @@
-//! `kitc compile`: compiles a file to the resource graph. Other subcommands compile their file here too.
+//! `kitc compile`: reads a file and its modules, and compiles it to the resource graph. Other subcommands read and compile their files here too.
 
 use std::collections::BTreeMap;
-use std::io::Write as _;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use clap::Args;
 use kit_compiler::{Compiled, Inputs, MAX_LOOKUP_ROUNDS, ParameterValue, Sources, Step};
 use kit_graph::{Graph, Instance, SecretText, Value};
-use kit_lang::SourceId;
 use kit_lang::ast::{AstNode as _, Decl};
+use kit_lang::{Diagnostic, MAX_SOURCE_BYTES, SourceId, Span};
+use kit_loader::Joined;
 use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
@@ -16,7 +19,8 @@ use crate::committed::{CompiledForCluster, Keep, ParameterSource};
 use crate::console::Console;
 use crate::data_sources::{Asked, DataSourceResolver, PLACEHOLDER};
 use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::failure::{CodedFailure, Failure};
+use crate::files::{STANDARD_INPUT, shown};
 use crate::findings::Findings;
 use crate::formats::Reporting;
 use crate::inputs::InputArgs;
@@ -120,7 +124,7 @@ impl Input {
 
     /// Returns a JSON Schema of the file's parameters. None if the file has errors.
     fn schema(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
-        let root = files::load_program(&self.file, findings).filter(|_| !findings.has_errors())?;
+        let root = load_program(&self.file, findings).filter(|_| !findings.has_errors())?;
         match kit_compiler::parameter_schema(&mut findings.sources, root) {
             // All keys are strings, so serialization cannot fail.
             Ok(schema) => Some((format!("{schema:#}\n").into_bytes(), root)),
@@ -213,7 +217,7 @@ impl Input {
     /// Returns the cluster that the file defines, as far as the given parameters determine it. Ignores other errors in the file.
     pub(crate) fn cluster(&self, place: &ClusterArgs, console: &mut Console) -> Result<FileCluster, Failure> {
         let mut findings = Findings::default();
-        let Some(root) = files::load_program(&self.file, &mut findings) else {
+        let Some(root) = load_program(&self.file, &mut findings) else {
             formats::show(&findings, console);
             return Err(Failure::Reported);
         };
@@ -223,11 +227,11 @@ impl Input {
 
     /// Returns the declaration of the parameter or `let` called `name`.
     pub(crate) fn declaration(&self, name: &str) -> Option<Declared> {
-        if self.file == Path::new(files::STANDARD_INPUT) {
+        if self.file == Path::new(STANDARD_INPUT) {
             return None;
         }
         let mut sources = kit_compiler::Sources::default();
-        let (root, _) = files::load(&self.file, &mut sources);
+        let (root, _) = load(&self.file, &mut sources);
         let source = sources.get(root)?;
         let parse = kit_lang::parse(&source.text);
         let (span, is_param) = parse.file().declarations().find_map(|one| match one {
@@ -251,7 +255,7 @@ impl Input {
     /// Returns the provider in the file, if it is written as a provider of the standard library.
     fn provider(&self) -> Option<String> {
         let mut sources = kit_compiler::Sources::default();
-        let (root, unreadable) = files::load(&self.file, &mut sources);
+        let (root, unreadable) = load(&self.file, &mut sources);
         if unreadable.is_some() {
             return None;
         }
@@ -286,7 +290,7 @@ impl Input {
 
     /// Reads the file and its inputs. None if either has errors.
     fn read(&self, findings: &mut Findings) -> Option<(SourceId, Inputs)> {
-        let root = files::load_program(&self.file, findings);
+        let root = load_program(&self.file, findings);
         let (inputs, wrong) = self.given.read(&mut findings.sources);
         findings.diagnostics.extend(wrong);
         let root = root?;
@@ -314,7 +318,7 @@ impl Input {
                     findings.diagnostics.extend(compiled.warnings);
                     if let Some(path) = self.given.snapshot() {
                         let at = inputs.snapshot_asked_at().map(str::to_owned);
-                        asker.answered_by(compiled.graph.lookups.keys(), &files::shown(path), at);
+                        asker.answered_by(compiled.graph.lookups.keys(), &shown(path), at);
                     }
                     let Compiled { graph, bytes, secrets, parameters, .. } = *compiled;
                     return Some(Built { graph, bytes, secrets, parameters, root });
@@ -468,4 +472,134 @@ impl Compile {
         std::mem::forget(graph);
         Some((bytes, root))
     }
+}
+
+/// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be read.
+pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diagnostic>) {
+    let name = if path == Path::new(STANDARD_INPUT) { "<stdin>".to_owned() } else { shown(path) };
+    // ID of the source that is added below.
+    let next = sources.next_id();
+    let (text, found) = match read(path) {
+        Ok(bytes) => kit_lang::decode(&bytes, next),
+        Err(unreadable) => {
+            let place = Span { source: next, start: 0, end: 0 };
+            let mut found = Diagnostic::error(unreadable.code, place, unreadable.message);
+            found.help = unreadable.help;
+            (String::new(), Some(found))
+        }
+    };
+    (sources.add(name, text), found)
+}
+
+/// Reads a file and all modules that it uses. Errors are added to `findings`. None if the file itself could not be read.
+pub(crate) fn load_program(path: &Path, findings: &mut Findings) -> Option<SourceId> {
+    let (root, unreadable) = load(path, &mut findings.sources);
+    if unreadable.is_some() {
+        findings.diagnostics.extend(unreadable);
+        return None;
+    }
+    load_modules(path, root, findings);
+    Some(root)
+}
+
+/// Reads a test file and joins it with the file that it tests and all modules. `text` replaces the content of the test file.
+/// Returns the source ID of the joined text. `Joined` is missing if errors make further checks useless.
+pub(crate) fn load_tests(
+    file: &Path,
+    tests: &Path,
+    text: Option<&str>,
+    findings: &mut Findings,
+) -> (SourceId, Option<Joined>) {
+    let (tested, unreadable) = load(file, &mut findings.sources);
+    if let Some(unreadable) = unreadable {
+        let is_missing = unreadable.code == codes::NOT_FOUND;
+        let alone = || kit_loader::tested_file_missing(&shown(tests), &shown(file), unreadable.span);
+        findings.diagnostics.push(if is_missing { alone() } else { unreadable });
+        return (findings.sources.next_id(), None);
+    }
+    let text = match text {
+        Some(text) => text.to_owned(),
+        None => {
+            let (alone, unreadable) = load(tests, &mut findings.sources);
+            if unreadable.is_some() {
+                findings.diagnostics.extend(unreadable);
+                return (alone, None);
+            }
+            findings.sources.get(alone).map_or_else(String::new, |source| source.text.clone())
+        }
+    };
+    let (joined, found) = Joined::new(&mut findings.sources, &shown(tests), &text, tested);
+    let is_whole = !found.has_errors();
+    findings.add(found);
+    if is_whole {
+        load_modules(file, joined.root, findings);
+        joined.told(&mut findings.diagnostics);
+    }
+    (joined.root, is_whole.then_some(joined))
+}
+
+/// Reads all modules that a file uses.
+pub(crate) fn load_modules(path: &Path, root: SourceId, findings: &mut Findings) {
+    let place = Some(path).filter(|path| *path != Path::new(STANDARD_INPUT));
+    let found = kit_loader::load(
+        &mut findings.sources,
+        root,
+        place,
+        &kit_loader::Disk,
+        &mut kit_loader::Locked::for_root(place),
+    );
+    findings.add(found);
+}
+
+/// Reads a file, up to one byte more than a source may have, so that `decode` can report a file that is too large.
+fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
+    let limit = MAX_SOURCE_BYTES as u64 + 1;
+    let mut bytes = Vec::new();
+    if path == Path::new(STANDARD_INPUT) {
+        // Standard input can be read only once, but a command may compile its file twice.
+        static READ: OnceLock<Vec<u8>> = OnceLock::new();
+        if READ.get().is_none() {
+            io::stdin().lock().take(limit).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
+        }
+        return Ok(READ.get_or_init(|| bytes).clone());
+    }
+    let file = File::open(path).map_err(|error| unreadable(path, &error))?;
+    let metadata = file.metadata().map_err(|error| unreadable(path, &error))?;
+    if metadata.is_dir() {
+        return Err(CodedFailure::new(codes::IS_DIRECTORY, format!("`{}` is a directory", shown(path)))
+            .with_help("list the files, for example `*.kit`"));
+    }
+    bytes.reserve_exact(usize::try_from(metadata.len().min(limit)).unwrap_or(0));
+    file.take(limit).read_to_end(&mut bytes).map_err(|error| unreadable(path, &error))?;
+    Ok(bytes)
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> CodedFailure {
+    match error.kind() {
+        io::ErrorKind::NotFound => {
+            let failure = CodedFailure::new(codes::NOT_FOUND, format!("there is no file `{}`", shown(path)));
+            match nearest(path) {
+                Some(found) => failure.with_help(format!("did you mean `{}`?", shown(&found))),
+                None => failure,
+            }
+        }
+        _ => CodedFailure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", shown(path))),
+    }
+}
+
+/// Maximum number of directory entries that are compared with a missing name.
+const MAX_ENTRIES_COMPARED: usize = 1000;
+
+/// Returns a file in the same directory with a similar name.
+fn nearest(path: &Path) -> Option<PathBuf> {
+    let wanted = path.file_name()?.to_str()?;
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let entries = fs::read_dir(parent.unwrap_or(Path::new("."))).ok()?;
+    let names = entries.take(MAX_ENTRIES_COMPARED).flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    let limit = (wanted.chars().count() / 3).max(1);
+    let best = names
+        .map(|name| (strsim::damerau_levenshtein(wanted, &name), name))
+        .filter(|(distance, _)| *distance <= limit)
+        .min()?;
+    Some(path.with_file_name(best.1))
 }

@@ -47,7 +47,7 @@ impl Doc {
         let mut findings = Findings::default();
         let mut modules = Vec::new();
         for path in &self.files {
-            let (source, unreadable) = files::load(path, &mut findings.sources);
+            let (source, unreadable) = crate::compile::load(path, &mut findings.sources);
             findings.diagnostics.extend(unreadable);
             let parsed = findings.sources.parse(source);
             findings.diagnostics.extend(parsed.diagnostics(source));

@@ -66,7 +66,7 @@ impl Fmt {
 
     fn one(&self, path: &Path, console: &mut Console) -> Result<Exit, Failure> {
         let mut findings = Findings::default();
-        let (id, unreadable) = files::load(path, &mut findings.sources);
+        let (id, unreadable) = crate::compile::load(path, &mut findings.sources);
         let source = match findings.sources.get(id) {
             Some(source) if unreadable.is_none() => source,
             _ => {

@@ -83,7 +83,7 @@ impl InputArgs {
         let mut inputs = Inputs::new();
         let mut found = Vec::new();
         for path in &self.params {
-            let (source, unreadable) = files::load(path, sources);
+            let (source, unreadable) = crate::compile::load(path, sources);
             match unreadable {
                 Some(unreadable) => found.push(unreadable),
                 None => {
@@ -113,7 +113,7 @@ impl InputArgs {
         }
         found.extend(secrets::read(&self.secret, &mut inputs, sources));
         if let Some(path) = &self.metadata {
-            let (source, unreadable) = files::load(path, sources);
+            let (source, unreadable) = crate::compile::load(path, sources);
             match unreadable {
                 Some(unreadable) => found.push(unreadable),
                 None => found.extend(inputs.snapshot(sources, source).err().into_iter().flatten()),

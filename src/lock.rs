@@ -61,7 +61,7 @@ impl Lock {
             locking = locking.updating(self.update.iter().filter(|address| !address.is_empty()).cloned());
         }
         let mut findings = Findings::default();
-        let (root, unreadable) = files::load(&self.file, &mut findings.sources);
+        let (root, unreadable) = crate::compile::load(&self.file, &mut findings.sources);
         findings.diagnostics.extend(unreadable);
         if !findings.has_errors() {
             let found = kit_loader::load(&mut findings.sources, root, Some(&self.file), &Disk, &mut locking);

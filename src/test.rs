@@ -151,14 +151,14 @@ impl Test {
         let mut findings = Findings::default();
         let joined = match &unit.tests {
             Some(tests) => {
-                let (root, joined) = files::load_tests(&unit.file, tests, None, &mut findings);
+                let (root, joined) = crate::compile::load_tests(&unit.file, tests, None, &mut findings);
                 joined.map(|joined| (root, Some(joined)))
             }
-            None => files::load_program(&unit.file, &mut findings).map(|root| (root, None)),
+            None => crate::compile::load_program(&unit.file, &mut findings).map(|root| (root, None)),
         };
         let mut inputs = Inputs::new();
         if let Some(snapshot) = &self.metadata {
-            let (source, unreadable) = files::load(snapshot, &mut findings.sources);
+            let (source, unreadable) = crate::compile::load(snapshot, &mut findings.sources);
             match unreadable {
                 Some(unreadable) => findings.diagnostics.push(unreadable),
                 None => {

@@ -24,7 +24,6 @@ mod json_spans;
 mod lookups;
 mod lower;
 mod metadata;
-mod modules;
 mod names;
 mod params_files;
 mod report;
@@ -40,6 +39,7 @@ mod warnings;
 
 pub use cluster_tests::{TestOutcome, TestRun, run_tests};
 pub use codes::CODES;
+pub use compile::MAX_MODULES;
 pub use compile::{
     Compiled, Findings, Identity, ParameterValue, Step, analyse, check, check_cluster, check_with, compile, describe,
     identify,
@@ -53,7 +53,6 @@ pub use inputs::{Answer, GivenBy, Inputs, MAX_LOOKUP_ROUNDS, ParamInput, ParamVa
 pub use json_spans::Parts;
 pub use lookups::Lookup;
 pub use metadata::{Evaluation, MetadataKind, MetadataNode, MetadataParam, evaluate, metadata};
-pub use modules::MAX_MODULES;
 pub use names::{BUILT_IN_NAMES, BUILT_IN_TYPES};
 pub use schema::parameter_schema;
 pub use snapshot::Snapshot;

@@ -6,7 +6,6 @@ mod depth;
 mod diagnostic;
 mod diagnostics;
 mod format;
-mod green_builder;
 mod keywords;
 mod line_breaks;
 pub mod literal;

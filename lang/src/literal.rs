@@ -4,10 +4,37 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use ipnet::IpNet;
+use rowan::Language as _;
 
+use crate::ast::{AstNode, ast_nodes};
 use crate::codes;
 use crate::diagnostic::Code;
-use crate::syntax_kind::SyntaxKind;
+use crate::syntax_kind::{Kit, SyntaxKind, SyntaxToken};
+
+ast_nodes! {
+    /// A number, an address, `true`, `none`, …
+    LiteralExpr = LITERAL_EXPR,
+}
+
+impl LiteralExpr {
+    /// Returns the token.
+    pub fn token(&self) -> Option<SyntaxToken> {
+        self.syntax().first_token()
+    }
+
+    /// Returns the value, or `None` if the literal is invalid. The parser has reported the error.
+    pub fn value(&self) -> Option<LiteralValue> {
+        let node = self.syntax().green();
+        let token = node.children().next()?.into_token()?;
+        match Kit::kind_from_raw(token.kind()) {
+            SyntaxKind::BAD_LITERAL => None,
+            SyntaxKind::TRUE_KW => Some(LiteralValue::Bool(true)),
+            SyntaxKind::FALSE_KW => Some(LiteralValue::Bool(false)),
+            SyntaxKind::NONE_KW => Some(LiteralValue::None),
+            _ => read(token.text()).ok(),
+        }
+    }
+}
 
 /// The value of a literal.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

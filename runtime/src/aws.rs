@@ -12,7 +12,7 @@ use kit_swarm::ManagerEngine;
 
 use crate::backend::ClusterBackend;
 use crate::clock::{Clock as _, SystemClock};
-use crate::context::{Context, Host, HostState};
+use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
 use crate::operator::Revision;
 use crate::own_program::own_sha256;

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use kit_graph::{ClusterKey, Secrets};
 use kit_model::{Address, Now, Policy, Provider};
 
-use crate::context::Context;
+use crate::controller::Context;
 use crate::error::OperatorError;
 use crate::operator::{Progress, Revision};
 use crate::ssh_tunnel::SshLogin;

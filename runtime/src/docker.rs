@@ -13,7 +13,7 @@ use tempfile::TempDir;
 
 use crate::backend::ClusterBackend;
 use crate::clock::{Clock as _, SystemClock};
-use crate::context::{Context, Host, HostState};
+use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
 use crate::machine::kept_at;
 use crate::operator::{Progress, Revision};

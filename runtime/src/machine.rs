@@ -9,7 +9,7 @@ use kit_graph::{Graph, sha256_hex};
 use kit_model::{Address, BootDocument, BootFinding, BootId, RevisionId};
 
 use crate::clock::boot_id;
-use crate::context::{Host, HostState};
+use crate::controller::{Host, HostState};
 use crate::error::OperatorError;
 use crate::file_store::MAX_REVISION_BYTES;
 use crate::join_service::Findings;

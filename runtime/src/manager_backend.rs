@@ -17,7 +17,7 @@ use kit_swarm::{Engine, ManagerEngine};
 
 use crate::backend::ClusterBackend;
 use crate::clock::{Clock as _, SystemClock};
-use crate::context::{Context, Host, HostState};
+use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
 use crate::event_log::{EventLog, EventSink};
 use crate::join_service::{EventReporter, JoinService};

@@ -12,7 +12,7 @@ use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
 
 use crate::clock::SystemClock;
 use crate::codes;
-use crate::context::{Context, Host};
+use crate::controller::{Context, Host};
 use crate::error::OperatorError;
 
 /// Machine of a member that may be a manager.

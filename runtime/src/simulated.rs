@@ -13,9 +13,9 @@ use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, Si
 
 use crate::backend::ClusterBackend;
 use crate::clock::Clock;
-use crate::context::{Context, Host, HostState};
+use crate::controller::spec_of;
+use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
-use crate::executor::spec_of;
 use crate::operator::Revision;
 use crate::state_directory::StateDirectory;
 use crate::{atomic_file, codes, file_name, private_directory};

@@ -60,7 +60,7 @@ struct Converted {
 impl Infrakit {
     pub(super) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let mut findings = Findings::default();
-        let (id, unreadable) = files::load(&self.document, &mut findings.sources);
+        let (id, unreadable) = crate::compile::load(&self.document, &mut findings.sources);
         findings.diagnostics.extend(unreadable);
         let document = if self.document == Path::new(files::STANDARD_INPUT) {
             "standard input".to_owned()

@@ -73,7 +73,7 @@ impl Question {
         let (name, own) = match file {
             Some(file) => {
                 let mut alone = kit_compiler::Sources::default();
-                let (source, unreadable) = files::load(file, &mut alone);
+                let (source, unreadable) = crate::compile::load(file, &mut alone);
                 if let Some(unreadable) = unreadable {
                     return Err(Failure::new(unreadable.code, unreadable.message));
                 }

@@ -11,7 +11,6 @@ use crate::cluster::kept_by_default;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::files;
 use crate::findings::Findings;
 use crate::formats::{self, Format};
 use crate::inputs::InputArgs;
@@ -72,7 +71,7 @@ const MAX_ALIGNED: usize = 60;
 pub(super) fn roots(file: Option<&Path>, console: &mut Console) -> Result<Vec<MetadataNode>, Failure> {
     let mut findings = Findings::default();
     let root = match file {
-        Some(file) => files::load_program(file, &mut findings),
+        Some(file) => crate::compile::load_program(file, &mut findings),
         None => Some(findings.sources.add("the standard library", asking::all_modules())),
     };
     let nodes = root.map(|root| {

@@ -1,7 +1,7 @@
 //! Tests of the clusters in `examples/`.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use crate::root;

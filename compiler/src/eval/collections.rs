@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::expressions::Flow;
+use super::Flow;
 use super::{ErrorSite, Evaluator, Invariants, MAX_ELEMENTS};
 use crate::codes;
 use crate::diagnostics;

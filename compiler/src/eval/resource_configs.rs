@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::expressions::Flow;
+use super::Flow;
 use super::{ErrorSite, Evaluator};
 use crate::diagnostics;
 use crate::hir::{DefRef, ExprId, Item, TextSpan};

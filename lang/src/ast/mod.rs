@@ -4,7 +4,7 @@
 mod blocks;
 mod declarations;
 mod expressions;
-mod literals;
+mod strings;
 mod types;
 
 pub use blocks::{Block, Element, ElementBlock, Field, FieldKey, For, If, Item, Member};
@@ -17,10 +17,10 @@ pub use expressions::{
     ArgList, BinaryExpr, BinaryOp, CallExpr, ConstructExpr, Expr, FieldExpr, IfExpr, IndexExpr, ListExpr, MatchArm,
     MatchExpr, NameExpr, ParenExpr, Pattern, PatternAlternative, RecordExpr, TypePath, UnaryExpr, UnaryOp, WithExpr,
 };
-pub use literals::{Interpolation, LiteralExpr, Script, StringExpr, StringPart};
+pub use strings::{Interpolation, Script, StringExpr, StringPart};
 pub use types::{LiteralType, LiteralTypeValue, NamedType, OptionalType, ParenType, RecordType, Type, UnionType};
 
-pub use crate::literal::LiteralValue;
+pub use crate::literal::{LiteralExpr, LiteralValue};
 
 use crate::source::{SourceId, Span};
 use crate::syntax_kind::{SyntaxKind, SyntaxNode, SyntaxToken};

@@ -1,6 +1,6 @@
 //! Converts flat rows of operands and operators to nested nodes by precedence, in one pass and without recursion.
 
-use crate::green_builder::Checkpoint;
+use crate::tree_builder::Checkpoint;
 
 use super::{ExprFrame, Frame, FrameKind, MAX_HEIGHT, Operator, OperatorKind, TreeBuilder};
 use crate::precedence::{self, Precedence};

@@ -14,9 +14,6 @@ mod quorum;
 mod reconcile_state;
 mod reconciler;
 mod repair;
-mod retry;
-mod specs;
-mod state_update;
 
 pub use boot::{
     BootRefusal, BootStep, DiskName, DiskStep, Entry, Found, FoundDisk, FoundRecord, FoundSwarm, VolumeRecord, boot,
@@ -32,6 +29,7 @@ pub use join::{
     tokens_rotated, tokens_to_rotate,
 };
 pub use lease_guard::{LeaseGuard, Refusal};
+pub use observed::Specs;
 pub use operator::{
     ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster, is_formed, outage,
     plan_teardown, recover, restart, update_resources,
@@ -39,7 +37,6 @@ pub use operator::{
 pub use plan::{has_labels_of, membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use reconcile_state::ReconcileState;
+pub use reconcile_state::RetryTracker;
 pub use reconciler::{ControllerRole, GroupStatus, MemberStatus, Reconciler, Status};
 pub use repair::machine_request;
-pub use retry::RetryTracker;
-pub use specs::Specs;

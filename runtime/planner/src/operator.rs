@@ -13,8 +13,8 @@ use kit_model::{
 
 use crate::observed::ObservedState;
 use crate::quorum::majority;
+use crate::reconcile_state::RetryTracker;
 use crate::repair::{self, LostMachine, RepairStep, machine_request};
-use crate::retry::RetryTracker;
 
 /// Next step of a resource, volume or member: a request with its reason, nothing, or the condition that it waits for.
 type NextStep = Result<Option<(Action, String)>, Condition>;

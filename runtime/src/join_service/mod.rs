@@ -21,7 +21,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::boot::own_address;
-use crate::context::Context;
+use crate::controller::Context;
 use crate::event_log::{EventLog, EventRecord, EventSink, report};
 use crate::join_protocol::{self, Answer, JoinHandler, PORT, Rejected, Request};
 use crate::own_program::{OWN_PROGRAM, own_sha256};

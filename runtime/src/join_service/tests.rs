@@ -18,7 +18,7 @@ use tokio::task::JoinHandle;
 
 use super::*;
 use crate::clock::Clock;
-use crate::context::{Host, HostState};
+use crate::controller::{Host, HostState};
 use crate::file_store::FileStore;
 use crate::join_protocol;
 use crate::join_protocol::tests::write_certificates;

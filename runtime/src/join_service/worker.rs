@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use super::findings::Findings;
 use super::refusals::Refusals;
 use super::{EventReporter, Tokens};
-use crate::context::Context;
+use crate::controller::Context;
 use crate::join_protocol::{Answer, JoinGrant, Request};
 use crate::operator::Revision;
 

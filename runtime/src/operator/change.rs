@@ -9,8 +9,8 @@ use tokio::time::{sleep, timeout};
 use super::Operator;
 use super::reach::candidates;
 use crate::codes;
+use crate::controller::spec_of;
 use crate::error::OperatorError;
-use crate::executor::spec_of;
 
 /// Maximum number of attempts, if a controller changes the cluster state at the same time. Its writes take milliseconds, every few seconds.
 const MAX_TRIES: u32 = 30;

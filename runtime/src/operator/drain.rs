@@ -7,8 +7,8 @@ use kit_planner::ChangeRefused;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Operator;
-use super::commit::refused;
-use super::send::trouble;
+use super::apply::refused;
+use super::apply::trouble;
 use super::view::ClusterView;
 use crate::codes;
 use crate::error::OperatorError;

@@ -12,8 +12,8 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::Operator;
+use super::apply::{Revision, refused};
 use super::changes::{ChangeKind, PlannedChange, changes};
-use super::commit::{Revision, refused};
 use super::condition::{ConditionGroup, ConditionReport, grouped};
 use super::quorum::QuorumForecast;
 use super::view::ClusterView;

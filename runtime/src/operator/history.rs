@@ -8,8 +8,8 @@ use serde::Serialize;
 
 use super::Operator;
 use super::dry_run::{ChangedValue, changed_values};
+use crate::controller::spec_of;
 use crate::error::OperatorError;
-use crate::executor::spec_of;
 
 /// One revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]

@@ -3,12 +3,11 @@
 //! Once the Swarm is initialized, the controllers create and delete machines. The operator's process does that only in `recover` and `destroy`.
 
 mod account;
+mod apply;
 mod author;
 mod autoscale;
-mod bootstrap;
 mod change;
 mod changes;
-mod commit;
 mod condition;
 mod destroy;
 mod destroyed;
@@ -29,7 +28,6 @@ mod recover;
 mod report;
 mod resources;
 mod secrets;
-mod send;
 mod view;
 
 use std::collections::BTreeSet;
@@ -40,11 +38,12 @@ use std::time::Duration;
 use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
 use tokio::time::timeout;
 
+pub use apply::Revision;
+pub(crate) use apply::trouble;
+pub use apply::{Begun, random_uid};
 pub use autoscale::AutoscaleReport;
-pub use bootstrap::{Begun, random_uid};
 pub use change::{Change, Changed};
 pub use changes::{ChangeKind, PlannedChange};
-pub use commit::Revision;
 pub use condition::{ConditionGroup, ConditionReport};
 pub use destroy::{Destroyed, Destruction};
 pub use destroyed::Over;
@@ -60,7 +59,6 @@ pub use recover::Recovered;
 pub use report::{
     ControllerReport, ControllerStatus, MachineReport, MemberReport, NodeReport, Report, ResourceReport, VolumeReport,
 };
-pub(crate) use send::trouble;
 pub use view::ClusterView;
 
 use crate::backend::ClusterBackend;

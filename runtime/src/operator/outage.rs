@@ -7,7 +7,7 @@ use kit_model::{Address, Approval, ClusterState, Spec};
 use kit_planner::{Resume, RetryTracker};
 use tokio::time::{Instant, sleep};
 
-use super::send::refused_for_good;
+use super::apply::refused_for_good;
 use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::Operator;
 use crate::codes;
-use crate::context::{Context, HostState};
+use crate::controller::{Context, HostState};
 use crate::error::OperatorError;
 
 /// A manager that answered.

@@ -8,9 +8,9 @@ use kit_model::{Address, ClusterUid, Inventory, MachineState, Plan, Spec, Volume
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
+use super::apply::refused_for_good;
 use super::expired::{Electing, Recovery};
 use super::reach::candidates;
-use super::send::refused_for_good;
 use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;

@@ -10,8 +10,8 @@ use kit_model::{
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
+use super::apply::{step_refused, trouble};
 use super::changes::{ChangeKind, PlannedChange};
-use super::send::{refused, trouble};
 use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;
@@ -86,7 +86,7 @@ impl Operator {
                     && matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
                 {
                     let help = "nothing was committed, but the steps above may have taken effect. Correct the file and apply it";
-                    return Err(refused(step, error).with_help(help));
+                    return Err(step_refused(step, error).with_help(help));
                 }
                 if outcome == Outcome::Done && !matches!(step.action, Action::CreateResource { .. }) {
                     done.push(step.action.clone());

@@ -14,9 +14,9 @@ use tokio::time::timeout;
 use super::Operator;
 use super::elsewhere::Brought;
 use super::reach::candidates;
-use crate::context::HostState;
+use crate::controller::HostState;
+use crate::controller::spec_of;
 use crate::error::OperatorError;
-use crate::executor::spec_of;
 use crate::state_directory::StateDirectory;
 use crate::status_file::{MEMORY, PublishedState, PublishedStatus, STATUS, memory_in, status_in};
 

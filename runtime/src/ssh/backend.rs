@@ -16,7 +16,7 @@ use super::protocol::Request;
 use super::provider::{SshProvider, Target, targets_of};
 use crate::backend::ClusterBackend;
 use crate::clock::{Clock as _, SystemClock};
-use crate::context::{Context, Host, HostState};
+use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
 use crate::operator::{Progress, Revision};
 use crate::own_program::KITC;

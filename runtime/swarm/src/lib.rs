@@ -4,23 +4,21 @@
 
 mod control;
 mod engine;
-mod entry;
 pub mod failpoints;
 mod identity;
-mod leadership;
 mod local_engine;
 mod manager;
+mod membership;
 mod names;
-mod nodes;
 mod on_disk;
 mod raft_log;
 mod store;
 
 pub use engine::{DEFAULT_SOCKET, Engine, EngineError, Refusal, SocketError, engine_socket};
-pub use entry::Part;
 pub use identity::Identity;
 pub use local_engine::{EngineService, ServiceCommands, run_command};
 pub use manager::ManagerEngine;
+pub use membership::Part;
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL, UnfitUid};
 pub use on_disk::{NodeOnDisk, node_on_disk};
 pub use raft_log::committed_on_disk;

@@ -1,25 +1,38 @@
-//! The Docker Engine of a manager, with access to the Swarm and the cluster state.
+//! The Docker Engine of a manager: the Swarm's leader, its nodes, and the cluster state.
+//!
+//! If a node lacks a field, the whole list of nodes is an error.
 
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{self, Arc, PoisonError};
+use std::time::Duration;
 
 use async_trait::async_trait;
-use bollard::models::NodeSpec;
+use bollard::models;
+use bollard::models::{LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInfo, TaskState};
+use bollard::query_parameters::{ListNodesOptions, ListTasksOptions};
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
-    Address, Admission, BootDocument, BootEntry, Call, ClusterState, ClusterUid, CommitResult, IpNet, LeaderDetector,
-    Leadership, MEMBER_LABEL, NodeId, Outcome, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl,
+    Address, Admission, Availability, BootDocument, BootEntry, CaDigest, Call, Claim, ClusterState, ClusterUid,
+    CommitResult, Generation, IpNet, LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole,
+    NodeState, Outcome, Reachability, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl, SwarmPin,
     SwarmView, Ticket, TicketKey, Versioned,
 };
 use tokio::sync::Mutex;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use x509_parser::pem::Pem;
 
-use crate::engine::Engine;
-use crate::leadership::OwnNode;
+use crate::control;
+use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, says_no_leader, words_of};
 use crate::local_engine::EngineService;
-use crate::names::{Names, UnfitUid};
+use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, Names, UID_LABEL, UnfitUid};
 use crate::store::{all_named, cluster_state, key, remove, revisions, secrets};
-use crate::{control, leadership, nodes};
+
+/// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a rotation. Each is part of every boot document.
+const MAX_CA_CERTIFICATES: usize = 4;
 
 /// The Docker Engine of a manager.
 #[derive(Debug, Clone)]
@@ -141,7 +154,8 @@ impl ManagerEngine {
         if let Some(kept) = key::read(&self.engine, &name).await? {
             return Ok(TicketKey::new(kept));
         }
-        let new = chance().map_err(|error| StoreError::Unavailable(format!("cannot read /dev/urandom: {error}")))?;
+        let new =
+            random_key().map_err(|error| StoreError::Unavailable(format!("cannot read /dev/urandom: {error}")))?;
         if key::keep(&self.engine, &name, &new).await? {
             return Ok(TicketKey::new(new));
         }
@@ -155,14 +169,14 @@ impl ManagerEngine {
 #[async_trait]
 impl LeaderDetector for ManagerEngine {
     async fn observe(&self) -> Leadership {
-        leadership::observe(&self.engine, &self.uid, &self.own_node).await
+        observe_leader(&self.engine, &self.uid, &self.own_node).await
     }
 }
 
 #[async_trait]
 impl SwarmControl for ManagerEngine {
     async fn nodes(&self) -> Result<SwarmView, String> {
-        nodes::list(&self.engine, &self.uid).await
+        list_nodes(&self.engine, &self.uid).await
     }
 
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
@@ -227,9 +241,473 @@ impl SpecStore for ManagerEngine {
     }
 }
 
+impl Engine {
+    /// Returns the pin by which a new machine recognizes the managers of this Swarm.
+    ///
+    /// # Errors
+    /// If Docker does not answer, or is not a manager.
+    pub async fn swarm_pin(&self) -> Result<SwarmPin, EngineError> {
+        let swarm = self.swarm().await?;
+        let root = swarm.tls_info.and_then(|tls| tls.trust_root).unwrap_or_default();
+        let certificates = Pem::iter_from_buffer(root.as_bytes()).take(MAX_CA_CERTIFICATES);
+        let ca: Vec<CaDigest> =
+            certificates.filter_map(Result::ok).map(|pem| CaDigest::of_der(&pem.contents)).collect();
+        let (managers, ips) = self.managers().await?;
+        match swarm.id {
+            Some(swarm) if !swarm.is_empty() && !ca.is_empty() && !managers.is_empty() => {
+                Ok(SwarmPin { swarm, ca, managers, ips })
+            }
+            _ => Err(EngineError::Silent("Docker did not return the Swarm's ID, CA and managers".to_owned())),
+        }
+    }
+
+    /// Returns the node IDs of the voting managers, and the IP addresses that they advertise. Both are sorted.
+    async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
+        let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
+        let options = Some(ListNodesOptions { filters });
+        let nodes = self.ask(QUERY_TIMEOUT, async |docker| docker.list_nodes(options).await).await?;
+        let addresses = nodes.iter().filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
+        let ips: BTreeSet<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
+        let voters = nodes.into_iter().filter(|node| node.manager_status.is_some());
+        let mut managers: Vec<NodeId> = voters.filter_map(|node| node.id).map(NodeId::new).collect();
+        managers.sort_unstable();
+        Ok((managers, ips.into_iter().collect()))
+    }
+}
+
 /// Returns random bytes from the kernel.
-fn chance() -> io::Result<[u8; KEY_BYTES]> {
+fn random_key() -> io::Result<[u8; KEY_BYTES]> {
     let mut bytes = [0; KEY_BYTES];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     Ok(bytes)
+}
+
+/// Time until the second attempt at one request. A request that began under a leader that died waits for its connection, up to 20 s; a new one
+/// is answered as soon as there is a new leader (Docker Engine 20.10 to 28.5, measured).
+const SECOND_ATTEMPT: Duration = Duration::from_millis(500);
+
+/// ID of the local node, once Docker has reported it.
+type OwnNode = sync::Mutex<Option<String>>;
+
+/// Returns the leadership, from the list of managers.
+///
+/// Only `docker info` has the ID of the local node. Docker starts three processes for each such request and finishes it even if the client has gone,
+/// so slow machines could not keep up with one a second (20.10 on user-mode Linux: the Swarm lost its leader again and again). It is sent until the ID
+/// is known, and when the list no longer has it.
+async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> Leadership {
+    let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    let own = match remembered {
+        Some(own) => own,
+        None => match ask_own_node(engine).await {
+            Ok(own) => own,
+            Err(leadership) => return leadership,
+        },
+    };
+    let answer = list_managers(engine).await;
+    let is_own = match &answer {
+        Ok(nodes) => nodes.iter().any(|node| node.id.as_deref() == Some(own.as_str())),
+        Err(error) => error.has_no_leader() || matches!(error, EngineError::Silent(_)),
+    };
+    let leadership = answer.map_or_else(unanswered, |nodes| among(&own, &nodes, uid));
+    *known.lock().unwrap_or_else(PoisonError::into_inner) = is_own.then_some(own);
+    leadership
+}
+
+/// Returns the ID of the local node, if it is a manager. `docker info` reports a missing leader only in its `Error` field.
+async fn ask_own_node(engine: &Engine) -> Result<String, Leadership> {
+    let info = || {
+        let engine = engine.clone();
+        async move { engine.ask(QUERY_TIMEOUT, async |docker| docker.info().await).await }
+    };
+    let info = first_answer(info, 2).await.map_err(unanswered)?;
+    own_node(info.swarm.unwrap_or_default())
+}
+
+async fn list_managers(engine: &Engine) -> Result<Vec<models::Node>, EngineError> {
+    let managers = || {
+        let engine = engine.clone();
+        let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
+        let options = ListNodesOptions { filters };
+        async move { engine.ask(QUERY_TIMEOUT, async |docker| docker.list_nodes(Some(options)).await).await }
+    };
+    // At a constant interval, so that a new leader acts within a second. The list is cheap.
+    first_answer(managers, 1).await
+}
+
+/// Returns the first answer of several attempts. The time between them grows by `factor`, because Docker may finish each request.
+async fn first_answer<T, Attempt>(attempt: impl Fn() -> Attempt, factor: u32) -> Result<T, EngineError>
+where
+    T: Send + 'static,
+    Attempt: Future<Output = Result<T, EngineError>> + Send + 'static,
+{
+    let mut attempts = JoinSet::new();
+    let mut wait = SECOND_ATTEMPT;
+    loop {
+        attempts.spawn(attempt());
+        tokio::select! {
+            Some(answer) = attempts.join_next() => {
+                return answer.unwrap_or_else(|error| Err(EngineError::Silent(error.to_string())));
+            }
+            () = sleep(wait) => wait *= factor,
+        }
+    }
+}
+
+fn unanswered(error: EngineError) -> Leadership {
+    if error.has_no_leader() { Leadership::NoLeader(error.to_string()) } else { Leadership::Unknown(error.to_string()) }
+}
+
+/// Returns the ID of the local node, if it is a manager and the Swarm has a leader.
+fn own_node(swarm: SwarmInfo) -> Result<String, Leadership> {
+    let said = swarm.error.unwrap_or_default();
+    if says_no_leader(&said) {
+        return Err(Leadership::NoLeader(words_of(&said).to_owned()));
+    }
+    let no_manager = || Err(Leadership::Unknown("Docker is not a Swarm manager".to_owned()));
+    match swarm.local_node_state.unwrap_or(LocalNodeState::EMPTY) {
+        _ if !said.is_empty() => Err(Leadership::Unknown(words_of(&said).to_owned())),
+        LocalNodeState::ACTIVE if swarm.control_available == Some(true) => {
+            swarm.node_id.filter(|id| !id.is_empty()).map_or_else(no_manager, Ok)
+        }
+        LocalNodeState::ACTIVE | LocalNodeState::EMPTY => no_manager(),
+        state @ (LocalNodeState::INACTIVE
+        | LocalNodeState::PENDING
+        | LocalNodeState::ERROR
+        | LocalNodeState::LOCKED) => {
+            Err(Leadership::Unknown(format!("Docker is not a Swarm manager: its Swarm state is {state}")))
+        }
+    }
+}
+
+fn among(own: &str, managers: &[models::Node], uid: &ClusterUid) -> Leadership {
+    let leads = |node: &&models::Node| node.manager_status.as_ref().is_some_and(|status| status.leader == Some(true));
+    let is_own = |node: &models::Node| node.id.as_deref() == Some(own);
+    if !managers.iter().any(is_own) {
+        return Leadership::Unknown(format!("the Swarm does not list node {own} as a manager"));
+    }
+    match managers.iter().find(leads) {
+        Some(leader) if is_own(leader) => Leadership::Leader,
+        Some(leader) => Leadership::Follower(claim_of(leader, uid).map(|claim| claim.address)),
+        None => Leadership::NoLeader("the Swarm does not have a leader".to_owned()),
+    }
+}
+
+/// Returns all nodes with the number of their running tasks.
+async fn list_nodes(engine: &Engine, uid: &ClusterUid) -> Result<SwarmView, String> {
+    let told = |error: EngineError| error.to_string();
+    let every = None::<ListNodesOptions>;
+    let listed = engine.ask(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await).await.map_err(told)?;
+    let mut nodes = listed.into_iter().map(|node| node_of(node, uid)).collect::<Result<Vec<_>, _>>()?;
+    nodes.sort_unstable_by(|one, other| one.id.cmp(&other.id));
+    let mut running = count_tasks(engine, &[("desired-state", vec!["running".to_owned()])]).await.map_err(told)?;
+    let draining: Vec<String> = nodes
+        .iter()
+        .filter(|node| node.availability == Availability::Drain && node.state != NodeState::Down)
+        .map(|node| node.id.to_string())
+        .collect();
+    // Tasks that are stopping. On other nodes, this list is only history.
+    if !draining.is_empty() {
+        let ending = [("desired-state", vec!["shutdown".to_owned(), "remove".to_owned()]), ("node", draining)];
+        for (node, tasks) in count_tasks(engine, &ending).await.map_err(told)? {
+            *running.entry(node).or_default() += tasks;
+        }
+    }
+    for node in &mut nodes {
+        // The tasks of a node that is down are unknown, and do not move.
+        if node.state != NodeState::Down {
+            node.running_tasks = running.get(node.id.as_str()).copied().unwrap_or(0);
+        }
+    }
+    Ok(SwarmView { nodes, ..SwarmView::default() })
+}
+
+/// Returns the number of running tasks by node.
+async fn count_tasks(engine: &Engine, filters: &[(&str, Vec<String>)]) -> Result<BTreeMap<String, u32>, EngineError> {
+    let filters: HashMap<String, Vec<String>> =
+        filters.iter().map(|(name, values)| ((*name).to_owned(), values.clone())).collect();
+    let options = ListTasksOptions { filters: Some(filters) };
+    let tasks = engine.ask(CALL_TIMEOUT, async |docker| docker.list_tasks(Some(options)).await).await?;
+    let mut counted = BTreeMap::new();
+    for task in tasks {
+        let state = task.status.and_then(|status| status.state);
+        if let (Some(node), Some(TaskState::STARTING | TaskState::RUNNING)) = (task.node_id, state) {
+            *counted.entry(node).or_default() += 1;
+        }
+    }
+    Ok(counted)
+}
+
+/// Maximum length of a member's address in a node's label, in bytes.
+const MAX_ADDRESS_BYTES: usize = 128;
+
+/// Returns the machine of the cluster `uid` in the labels of a node's Docker Engine. The labels are not proven.
+fn claim_of(node: &models::Node, uid: &ClusterUid) -> Option<Claim> {
+    label(node, UID_LABEL).filter(|claimed| *claimed == uid.as_str())?;
+    let generation = label(node, GENERATION_LABEL)?.parse().ok().map(Generation)?;
+    // Root on any node sets its labels, and an address is part of journal entries and output.
+    let is_address = |text: &&str| {
+        text.len() <= MAX_ADDRESS_BYTES && !text.contains(|letter: char| letter.is_control() || letter.is_whitespace())
+    };
+    Some(Claim { address: label(node, ADDRESS_LABEL).filter(is_address).map(Address::from)?, generation })
+}
+
+fn label<'a>(node: &'a models::Node, name: &str) -> Option<&'a str> {
+    node.description.as_ref()?.engine.as_ref()?.labels.as_ref()?.get(name).map(String::as_str)
+}
+
+fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, String> {
+    let claim = claim_of(&node, uid);
+    let Some(id) = node.id.filter(|id| !id.is_empty()) else {
+        return Err("the Swarm returned a node without an ID".into());
+    };
+    let without = |what: &str| format!("the Swarm returned node {id} without its {what}");
+    let spec = node.spec.ok_or_else(|| without("spec"))?;
+    let role = match spec.role {
+        Some(NodeSpecRoleEnum::MANAGER) => NodeRole::Manager,
+        Some(NodeSpecRoleEnum::WORKER) => NodeRole::Worker,
+        Some(NodeSpecRoleEnum::EMPTY) | None => return Err(without("role")),
+    };
+    let availability = match spec.availability {
+        Some(NodeSpecAvailabilityEnum::ACTIVE) => Availability::Active,
+        Some(NodeSpecAvailabilityEnum::PAUSE) => Availability::Pause,
+        Some(NodeSpecAvailabilityEnum::DRAIN) => Availability::Drain,
+        Some(NodeSpecAvailabilityEnum::EMPTY) | None => return Err(without("availability")),
+    };
+    // `ManagerStatus.Addr` is no evidence: the node advertises it itself.
+    let seen = node.status.as_ref().and_then(|status| status.addr.as_deref()).and_then(|text| text.parse().ok());
+    let ip = seen.filter(|ip: &IpAddr| !ip.is_unspecified() && !ip.is_loopback());
+    let state = match node.status.and_then(|status| status.state) {
+        Some(models::NodeState::READY) => NodeState::Ready,
+        Some(models::NodeState::DOWN) => NodeState::Down,
+        Some(models::NodeState::DISCONNECTED) => NodeState::Disconnected,
+        Some(models::NodeState::UNKNOWN) | None => NodeState::Unknown,
+    };
+    let manager = node.manager_status.map(|status| ManagerStatus {
+        leader: status.leader == Some(true),
+        reachability: match status.reachability {
+            Some(models::Reachability::REACHABLE) => Reachability::Reachable,
+            Some(models::Reachability::UNREACHABLE) => Reachability::Unreachable,
+            Some(models::Reachability::UNKNOWN) | None => Reachability::Unknown,
+        },
+    });
+    let version = node.version.and_then(|version| version.index).ok_or_else(|| without("version"))?;
+    let labels = spec.labels.unwrap_or_default().into_iter().collect();
+    let id = NodeId::new(id);
+    Ok(Node {
+        id,
+        claim,
+        address: None,
+        generation: None,
+        ip,
+        role,
+        availability,
+        state,
+        manager,
+        running_tasks: 0,
+        labels,
+        version,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use super::*;
+    use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
+
+    const NO_LEADER: &str = "rpc error: code = Unknown desc = The swarm does not have a leader. It's possible that too \
+                             few managers are online.";
+
+    fn info(swarm: &str) -> Reply {
+        reply(&format!(r#"{{"Swarm":{swarm}}}"#))
+    }
+
+    fn manager() -> Reply {
+        info(r#"{"NodeID":"one","LocalNodeState":"active","ControlAvailable":true,"Error":""}"#)
+    }
+
+    fn managers(leader: &str) -> Reply {
+        let node = |id: &str, member: &str| {
+            format!(
+                r#"{{"ID":"{id}","Description":{{"Engine":{{"Labels":{{"kit.uid":"u","kit.address":"{member}","kit.generation":"0"}}}}}},
+                    "ManagerStatus":{{"Leader":{},"Reachability":"reachable"}}}}"#,
+                id == leader
+            )
+        };
+        reply(&format!("[{},{}]", node("one", "managers.m1"), node("two", "managers.m2")))
+    }
+
+    async fn looked(answers: Vec<Reply>) -> Leadership {
+        observe_leader(&FakeEngine::with_replies(answers).engine, &"u".into(), &OwnNode::default()).await
+    }
+
+    #[tokio::test]
+    async fn own_node_is_asked_for_once() {
+        let other = || info(r#"{"NodeID":"two","LocalNodeState":"active","ControlAvailable":true,"Error":""}"#);
+        let replies = vec![manager(), managers("one"), managers("two"), reply("[]"), other(), managers("two")];
+        let (fake, known) = (FakeEngine::with_replies(replies), OwnNode::default());
+        let observe = async || observe_leader(&fake.engine, &"u".into(), &known).await;
+        assert_eq!(observe().await, Leadership::Leader);
+        assert_eq!(observe().await, Leadership::Follower(Some("managers.m2".into())));
+        assert!(matches!(observe().await, Leadership::Unknown(_)), "the Swarm no longer lists it");
+        assert_eq!(observe().await, Leadership::Leader, "it has joined as another node");
+    }
+
+    #[tokio::test]
+    async fn leader_and_followers_report_the_leader() {
+        assert_eq!(looked(vec![manager(), managers("one")]).await, Leadership::Leader);
+        assert_eq!(looked(vec![manager(), managers("two")]).await, Leadership::Follower(Some("managers.m2".into())));
+    }
+
+    #[tokio::test]
+    async fn missing_leader_differs_from_no_answer() {
+        let hidden =
+            format!(r#"{{"NodeID":"one","LocalNodeState":"active","ControlAvailable":true,"Error":"{NO_LEADER}"}}"#);
+        for answers in [
+            vec![info(&hidden)],
+            vec![error_reply(503, NO_LEADER)],
+            vec![manager(), error_reply(500, NO_LEADER)],
+            vec![manager(), error_reply(503, NO_LEADER)],
+            vec![manager(), managers("unknown")],
+        ] {
+            let seen = looked(answers).await;
+            assert!(matches!(&seen, Leadership::NoLeader(why) if !why.contains("rpc")), "{seen:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_engine_gets_few_requests() {
+        let asked = AtomicU32::new(0);
+        let attempt = || {
+            asked.fetch_add(1, Ordering::Relaxed);
+            async {
+                sleep(QUERY_TIMEOUT).await;
+                Err::<(), _>(EngineError::Silent("no answer".to_owned()))
+            }
+        };
+        assert!(first_answer(attempt, 2).await.is_err());
+        assert_eq!(asked.into_inner(), 3);
+    }
+
+    #[tokio::test]
+    async fn worker_or_incomplete_answer_is_unknown() {
+        for answers in [
+            vec![info(r#"{"LocalNodeState":"inactive","ControlAvailable":false}"#)],
+            vec![info(r#"{"NodeID":"one","LocalNodeState":"active","ControlAvailable":false}"#)],
+            vec![info(r#"{"NodeID":"one","LocalNodeState":"locked","ControlAvailable":false,"Error":"locked"}"#)],
+            vec![info("{}")],
+            vec![reply("{}")],
+            vec![reply("no JSON")],
+            vec![Reply::Incomplete],
+            vec![manager(), Reply::Incomplete],
+            vec![manager(), error_reply(500, "rpc error: code = DeadlineExceeded desc = context deadline exceeded")],
+            vec![manager(), reply("[]")],
+        ] {
+            let seen = looked(answers).await;
+            assert!(matches!(seen, Leadership::Unknown(_)), "{seen:?}");
+        }
+    }
+
+    const NODES: &str = r#"[
+      {"ID":"b","Version":{"Index":20},"Spec":{"Role":"worker","Availability":"drain","Labels":{"disk":"ssd"}},
+       "Description":{"Engine":{"Labels":{"kit.uid":"u","kit.address":"workers.1","kit.generation":"7"}}},
+       "Status":{"State":"ready","Addr":"172.31.16.2"}},
+      {"ID":"a","Version":{"Index":10},"Spec":{"Role":"manager","Availability":"active"},
+       "Description":{"Engine":{"Labels":{"kit.uid":"u","kit.address":"managers.m1","kit.generation":"0"}}},
+       "Status":{"State":"ready","Addr":"0.0.0.0"},
+       "ManagerStatus":{"Leader":true,"Reachability":"reachable","Addr":"172.31.16.101:2377"}},
+      {"ID":"c","Version":{"Index":30},"Spec":{"Role":"manager","Availability":"active"},
+       "Description":{"Engine":{"Labels":{"kit.uid":"another","kit.address":"managers.m1"}}},
+       "Status":{"State":"unknown","Addr":"172.31.16.101"},
+       "ManagerStatus":{"Reachability":"unknown","Addr":"172.31.16.101:2377"}},
+      {"ID":"d","Version":{"Index":40},"Spec":{"Role":"worker","Availability":"active"},"Status":{"State":"down"}}
+    ]"#;
+
+    fn tasks(of: &[(&str, &str)]) -> Reply {
+        let tasks: Vec<_> = of
+            .iter()
+            .map(|(node, state)| serde_json::json!({ "NodeID": node, "Status": { "State": state } }))
+            .collect();
+        reply(&serde_json::Value::from(tasks).to_string())
+    }
+
+    #[tokio::test]
+    async fn lists_every_node_with_its_claim() {
+        let running = [("a", "running"), ("a", "starting"), ("a", "pending"), ("d", "running")];
+        let fake = FakeEngine::with_replies(vec![
+            reply(NODES),
+            tasks(&running),
+            tasks(&[("b", "running"), ("b", "shutdown"), ("b", "failed")]),
+        ]);
+        let seen = list_nodes(&fake.engine, &"u".into()).await.unwrap().nodes;
+        assert_eq!(seen.iter().map(|node| node.id.as_str()).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
+        let [a, b, c, d] = seen.as_slice() else { panic!("four") };
+        let m1 = Claim { address: "managers.m1".into(), generation: Generation(0) };
+        assert_eq!((a.claim.as_ref(), &a.address), (Some(&m1), &None), "a claim is no identity");
+        assert_eq!((a.ip, a.running_tasks, a.version), (None, 2, 10), "the leader has no connection to itself");
+        assert!(a.is_healthy_voter() && a.manager.unwrap().leader);
+        assert_eq!((b.availability, b.running_tasks, b.manager), (Availability::Drain, 1, None));
+        assert_eq!((b.labels["disk"].as_str(), b.ip), ("ssd", Some("172.31.16.2".parse().unwrap())));
+        // A stale voter, and a node of another cluster.
+        assert_eq!((&c.claim, c.ip), (&None, Some("172.31.16.101".parse().unwrap())));
+        assert!(c.is_unknown() && c.manager.is_some());
+        assert_eq!((d.state, d.running_tasks, &d.claim), (NodeState::Down, 0, &None));
+        assert!(fake.asked()[2].contains("node"), "{:?}", fake.asked());
+    }
+
+    /// Root on any worker sets its labels. A long address in the journal would leave no room for anything else.
+    #[test]
+    fn claimed_addresses_are_short_and_printable() {
+        let claim = |address: &str| {
+            let labels = serde_json::json!({ "kit.uid": "u", "kit.generation": "1", "kit.address": address });
+            let node = serde_json::json!({ "Description": { "Engine": { "Labels": labels } } });
+            claim_of(&serde_json::from_value(node).unwrap(), &"u".into()).map(|claim| claim.address.to_string())
+        };
+        assert_eq!(claim("workers.1").as_deref(), Some("workers.1"));
+        for wrong in ["a".repeat(20_000), "workers.1\nwarning: run this".to_owned(), "a b".to_owned()] {
+            assert_eq!(claim(&wrong), None);
+        }
+    }
+
+    #[tokio::test]
+    async fn incomplete_node_list_is_an_error() {
+        let cut = |from: &str, to: &str| reply(&NODES.replacen(from, to, 1));
+        let none = || tasks(&[]);
+        for answers in [
+            vec![error_reply(503, "The swarm does not have a leader")],
+            vec![cut(r#""Version":{"Index":20},"#, "")],
+            vec![cut(r#""Role":"worker","#, "")],
+            vec![cut(r#""Availability":"drain","#, "")],
+            vec![cut(r#""ID":"b","#, "")],
+            vec![cut(r#""State":"ready""#, r#""State":"a new one""#)],
+            vec![Reply::Incomplete],
+            vec![reply(NODES), error_reply(500, "no tasks")],
+            vec![reply(NODES), none(), Reply::Incomplete],
+        ] {
+            list_nodes(&FakeEngine::with_replies(answers).engine, &"u".into()).await.unwrap_err();
+        }
+    }
+
+    #[tokio::test]
+    async fn swarm_pin_has_id_ca_certificates_and_voting_managers() {
+        let certificate = |der: &str| format!("-----BEGIN CERTIFICATE-----\\n{der}\\n-----END CERTIFICATE-----\\n");
+        let swarm = |id: &str, root: &str| reply(&format!(r#"{{"ID":"{id}","TLSInfo":{{"TrustRoot":"{root}"}}}}"#));
+        let both = format!("{}{}", certificate("YQ=="), certificate("Yg=="));
+        let managers = || {
+            reply(
+                r#"[{"ID":"two","ManagerStatus":{"Addr":"10.0.0.2:2377"}},{"ID":"joining"},{"ID":"one","ManagerStatus":{}}]"#,
+            )
+        };
+        let answers = [swarm("s", &both), swarm("", &both), swarm("s", ""), reply("{}")];
+        let answers = answers.into_iter().flat_map(|answer| [answer, managers()]);
+        let fake = FakeEngine::with_replies(answers.chain([swarm("s", &both), reply("[]")]).collect());
+        let ca = vec![CaDigest::of_der(b"a"), CaDigest::of_der(b"b")];
+        let (managers, ips) = (vec!["one".into(), "two".into()], vec![[10, 0, 0, 2].into()]);
+        let expected = SwarmPin { swarm: "s".to_owned(), ca, managers, ips };
+        assert_eq!(fake.engine.swarm_pin().await.unwrap(), expected);
+        for _ in 0..4 {
+            fake.engine.swarm_pin().await.unwrap_err();
+        }
+    }
 }

@@ -15,8 +15,8 @@ use super::{ControllerRole, Reconciler, report};
 use crate::lease_guard::LeaseGuard;
 use crate::observed::ObservedState;
 use crate::quorum::majority;
+use crate::reconcile_state::RetryTracker;
 use crate::repair::{self, LostMachine, RepairStep};
-use crate::retry::RetryTracker;
 
 /// Number of turns by which a recovery waits longer while managers that join or leave would be enough for a majority.
 const UNCERTAIN_TURNS: usize = 2;

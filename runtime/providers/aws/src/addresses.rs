@@ -10,9 +10,9 @@ use kit_model::{Authority, ErrorClass, Outcome, Token};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
-use crate::guarded::{Admitted, send_request};
 use crate::listing::{PAGE, filter};
 use crate::machines::Creation;
+use crate::provider::{Admitted, send_request};
 use crate::subnets::Subnet;
 
 /// Number of addresses at the start of a subnet that EC2 reserves. It also reserves the last one.

@@ -11,8 +11,8 @@ use kit_model::{Address, ClusterUid, Generation, ProviderError, ResourceSpec, Sp
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
-use crate::guarded::{Admitted, send_request};
 use crate::listing::filter;
+use crate::provider::{Admitted, send_request};
 use crate::references::text;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceMark, Tags};

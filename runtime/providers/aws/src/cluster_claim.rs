@@ -12,8 +12,8 @@ use tokio::time::sleep;
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
-use crate::guarded::{Admitted, send_request};
 use crate::policy;
+use crate::provider::{Admitted, send_request};
 use crate::tags;
 
 /// Maximum length of a role's name.

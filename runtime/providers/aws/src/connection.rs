@@ -8,7 +8,7 @@ use aws_config::{BehaviorVersion, Region};
 use aws_smithy_http_client::tls;
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 
-use crate::guarded::GuardedClient;
+use crate::provider::GuardedClient;
 
 /// Timeout of one call. EC2 answers a launch of a thousand machines within seconds.
 const CALL_TIME: Duration = Duration::from_secs(20);

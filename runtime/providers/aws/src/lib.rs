@@ -9,7 +9,6 @@ mod cloudformation;
 mod cluster_claim;
 mod connection;
 mod errors;
-mod guarded;
 mod instance;
 mod listing;
 mod load_balancers;

@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
-use crate::guarded::{Admitted, done, sent};
 use crate::listing::filter;
+use crate::provider::{Admitted, done, sent};
 use crate::references::{int, list, of_network, text};
 use crate::resources::{Creation, id_of};
 use crate::tags;

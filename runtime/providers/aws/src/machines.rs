@@ -23,9 +23,9 @@ use kit_model::{
 use crate::cluster_claim;
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
-use crate::guarded::{Admitted, done, send_request};
 use crate::listing::filter;
 use crate::policy::types_of;
+use crate::provider::{Admitted, done, send_request};
 use crate::references::{Attempt, Known, int, of_network, text};
 use crate::subnets::{Subnet, rotate};
 use crate::tags::{self, ResourceMark};

@@ -5,8 +5,8 @@ use kit_model::{Address, ClusterUid, Outcome, ProviderError};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
-use crate::guarded::{Admitted, send_request};
 use crate::listing::filter;
+use crate::provider::{Admitted, send_request};
 
 /// Sends a request of the operator. A resource that is already gone is no error.
 macro_rules! call {

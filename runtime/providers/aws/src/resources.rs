@@ -12,8 +12,8 @@ use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Outcome, Token, VO
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
-use crate::guarded::{Admitted, done, send_request, sent};
 use crate::load_balancers::LOAD_BALANCER;
+use crate::provider::{Admitted, done, send_request, sent};
 use crate::references::{Known, list, of_network, text};
 use crate::tags::{self, ResourceMark};
 

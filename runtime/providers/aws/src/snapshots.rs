@@ -9,8 +9,8 @@ use kit_model::{Address, ClusterUid, Outcome, Snapshot, SnapshotId, VolumeId};
 
 use crate::connection::Connection;
 use crate::errors::Failure;
-use crate::guarded::{Admitted, done, sent};
 use crate::listing::{filter, wall_ms};
+use crate::provider::{Admitted, done, sent};
 use crate::tags;
 
 /// Inputs for a snapshot.

@@ -12,8 +12,8 @@ use kit_model::{
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, refused};
-use crate::guarded::{Admitted, done, send_request};
 use crate::listing::{filter, is_going, state};
+use crate::provider::{Admitted, done, send_request};
 use crate::references::{Known, int, text};
 use crate::tags::{self, Tags};
 

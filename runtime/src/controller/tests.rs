@@ -1,4 +1,4 @@
-//! Tests of the executor with requests that hang, panic or are slow.
+//! Tests of the controller with requests that hang, panic or are slow.
 
 use std::net::IpAddr;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -11,8 +11,6 @@ use kit_model::{
 };
 
 use super::*;
-use crate::clock::Clock;
-use crate::context::{Host, HostState};
 
 /// Cluster with configurable delays and failures.
 #[derive(Default)]
@@ -333,4 +331,81 @@ async fn machine_without_ticket_is_not_created() {
     let sent = outcome(executor.send(create_machine(Authority::Lease(Epoch(1)))).await);
     assert!(matches!(&sent, Outcome::NotSent(why) if why.contains("no quorum")), "{sent:?}");
     assert_eq!(world.sent.load(Ordering::SeqCst), 0);
+}
+
+#[derive(Default)]
+struct Heard(Mutex<Vec<EventRecord>>);
+
+impl EventSink for Heard {
+    fn event(&self, event: &EventRecord) {
+        self.0.lock().unwrap().push(event.clone());
+    }
+}
+
+impl Heard {
+    fn kinds(&self) -> Vec<String> {
+        self.0.lock().unwrap().iter().map(|event| event.report.kind.clone()).collect()
+    }
+}
+
+/// Runs a controller for this time.
+async fn run_for(world: &Arc<World>, how_long: Duration) -> Arc<Heard> {
+    let directory = tempfile::tempdir().unwrap();
+    let heard = Arc::new(Heard::default());
+    let controller = Controller {
+        member: Address::from("managers.m1"),
+        context: context(world, directory.path()),
+        state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
+        policy: Policy::default(),
+        events: Arc::clone(&heard) as _,
+    };
+    let (stop, stopping) = watch::channel(false);
+    let running = tokio::spawn(controller.run(IfRunning::Exit, stopping));
+    sleep(how_long).await;
+    stop.send(true).unwrap();
+    assert!(matches!(running.await.unwrap().unwrap(), ControllerExit::Stopped));
+    heard
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_a_task_counts_as_a_failed_request() {
+    let world = Arc::new(World { look_that_panics: 1, tick_ms: 500, ..World::default() });
+    let heard = run_for(&world, Duration::from_secs(60)).await;
+    assert!(world.looks.load(Ordering::SeqCst) > 3, "it continues to observe");
+    assert!(!heard.kinds().contains(&"restart".to_owned()), "{:?}", heard.kinds());
+}
+
+#[tokio::test(start_paused = true)]
+async fn panic_in_the_main_loop_restarts_it() {
+    let world = Arc::new(World { state_that_panics: 5, tick_ms: 500, ..World::default() });
+    let heard = run_for(&world, Duration::from_secs(60)).await;
+    let kinds = heard.kinds();
+    assert_eq!(kinds.iter().filter(|kind| *kind == "restart").count(), 1, "{kinds:?}");
+    assert_eq!(kinds.iter().filter(|kind| *kind == "started").count(), 2, "{kinds:?}");
+    assert!(world.states.load(Ordering::SeqCst) > 10, "it continues");
+}
+
+#[tokio::test]
+async fn only_one_controller_runs_for_a_member() {
+    let directory = tempfile::tempdir().unwrap();
+    let controller = || Controller {
+        member: Address::from("managers.m1"),
+        context: context(&Arc::new(World::default()), directory.path()),
+        state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
+        policy: Policy::default(),
+        events: Arc::new(Heard::default()),
+    };
+    let (stop, stopping) = watch::channel(false);
+    let first = tokio::spawn(controller().run(IfRunning::Exit, stopping.clone()));
+    sleep(Duration::from_millis(50)).await;
+    assert!(matches!(
+        controller().run(IfRunning::Exit, stopping.clone()).await.unwrap(),
+        ControllerExit::RunsElsewhere
+    ));
+    let waits = tokio::spawn(controller().run(IfRunning::Wait, stopping));
+    sleep(Duration::from_millis(50)).await;
+    assert!(!waits.is_finished(), "it waits until the first one ends");
+    stop.send(true).unwrap();
+    assert!(matches!(waits.await.unwrap().unwrap(), ControllerExit::Stopped));
+    assert!(matches!(first.await.unwrap().unwrap(), ControllerExit::Stopped));
 }

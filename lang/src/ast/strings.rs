@@ -1,42 +1,17 @@
-//! Literals, strings and scripts.
+//! Strings and scripts.
 
-use rowan::Language as _;
-
-use crate::ast::{AstNode, Expr, LiteralValue, ast_nodes, child, token};
-use crate::literal;
+use crate::ast::{AstNode, Expr, ast_nodes, child, token};
 use crate::script_text::{self, ScriptText};
 use crate::string_escape;
-use crate::syntax_kind::{Kit, SyntaxKind, SyntaxToken};
+use crate::syntax_kind::{SyntaxKind, SyntaxToken};
 
 ast_nodes! {
-    /// A number, an address, `true`, `none`, …
-    LiteralExpr = LITERAL_EXPR,
     /// `"…"`, possibly with `${…}` inside.
     StringExpr = STRING,
     /// `${expr}`
     Interpolation = INTERPOLATION,
     /// `sh"""…"""`
     Script = SCRIPT,
-}
-
-impl LiteralExpr {
-    /// Returns the token.
-    pub fn token(&self) -> Option<SyntaxToken> {
-        self.syntax().first_token()
-    }
-
-    /// Returns the value, or `None` if the literal is invalid. The parser has reported the error.
-    pub fn value(&self) -> Option<LiteralValue> {
-        let node = self.syntax().green();
-        let token = node.children().next()?.into_token()?;
-        match Kit::kind_from_raw(token.kind()) {
-            SyntaxKind::BAD_LITERAL => None,
-            SyntaxKind::TRUE_KW => Some(LiteralValue::Bool(true)),
-            SyntaxKind::FALSE_KW => Some(LiteralValue::Bool(false)),
-            SyntaxKind::NONE_KW => Some(LiteralValue::None),
-            _ => literal::read(token.text()).ok(),
-        }
-    }
 }
 
 /// A part of a string.

@@ -1,14 +1,13 @@
 //! Initializing and joining a Swarm. Join tokens are only sent to the machine that needs one.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use bollard::models::{LocalNodeState, Swarm, SwarmInitRequest, SwarmJoinRequest};
-use bollard::query_parameters::{ListNodesOptions, UpdateSwarmOptions};
+use bollard::query_parameters::UpdateSwarmOptions;
 use kit_graph::SecretText;
-use kit_model::{CaDigest, IpNet, NodeId, NodeRole, SwarmPin};
-use x509_parser::pem::Pem;
+use kit_model::{IpNet, NodeId, NodeRole};
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, words_of};
 
@@ -43,9 +42,6 @@ pub enum Part {
     /// Locked: it needs the unlock key.
     Locked,
 }
-
-/// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a rotation. Each is part of every boot document.
-const MAX_CA_CERTIFICATES: usize = 4;
 
 impl Engine {
     /// True if Docker answers.
@@ -126,38 +122,6 @@ impl Engine {
         token.map(SecretText::new).ok_or_else(|| EngineError::Silent("Docker returned no join token".to_owned()))
     }
 
-    /// Returns the pin by which a new machine recognizes the managers of this Swarm.
-    ///
-    /// # Errors
-    /// If Docker does not answer, or is not a manager.
-    pub async fn swarm_pin(&self) -> Result<SwarmPin, EngineError> {
-        let swarm = self.swarm().await?;
-        let root = swarm.tls_info.and_then(|tls| tls.trust_root).unwrap_or_default();
-        let certificates = Pem::iter_from_buffer(root.as_bytes()).take(MAX_CA_CERTIFICATES);
-        let ca: Vec<CaDigest> =
-            certificates.filter_map(Result::ok).map(|pem| CaDigest::of_der(&pem.contents)).collect();
-        let (managers, ips) = self.managers().await?;
-        match swarm.id {
-            Some(swarm) if !swarm.is_empty() && !ca.is_empty() && !managers.is_empty() => {
-                Ok(SwarmPin { swarm, ca, managers, ips })
-            }
-            _ => Err(EngineError::Silent("Docker did not return the Swarm's ID, CA and managers".to_owned())),
-        }
-    }
-
-    /// Returns the node IDs of the voting managers, and the IP addresses that they advertise. Both are sorted.
-    async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
-        let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
-        let options = Some(ListNodesOptions { filters });
-        let nodes = self.ask(QUERY_TIMEOUT, async |docker| docker.list_nodes(options).await).await?;
-        let addresses = nodes.iter().filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
-        let ips: BTreeSet<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
-        let voters = nodes.into_iter().filter(|node| node.manager_status.is_some());
-        let mut managers: Vec<NodeId> = voters.filter_map(|node| node.id).map(NodeId::new).collect();
-        managers.sort_unstable();
-        Ok((managers, ips.into_iter().collect()))
-    }
-
     /// Rotates the Swarm's join tokens for `roles`. The earlier tokens become invalid. Nodes stay in the Swarm.
     ///
     /// # Errors
@@ -176,7 +140,7 @@ impl Engine {
         self.ask(CALL_TIMEOUT, async |docker| docker.update_swarm(spec, options).await).await.map(drop)
     }
 
-    async fn swarm(&self) -> Result<Swarm, EngineError> {
+    pub(crate) async fn swarm(&self) -> Result<Swarm, EngineError> {
         self.ask(QUERY_TIMEOUT, async |docker| docker.inspect_swarm().await).await
     }
 
@@ -242,28 +206,6 @@ mod tests {
         assert!(!format!("{token:?}").contains("SWMTKN"));
         assert_eq!(fake.engine.entry_token(NodeRole::Worker).await.unwrap().expose(), "SWMTKN-w");
         fake.engine.entry_token(NodeRole::Worker).await.unwrap_err();
-    }
-
-    #[tokio::test]
-    async fn swarm_pin_has_id_ca_certificates_and_voting_managers() {
-        let certificate = |der: &str| format!("-----BEGIN CERTIFICATE-----\\n{der}\\n-----END CERTIFICATE-----\\n");
-        let swarm = |id: &str, root: &str| reply(&format!(r#"{{"ID":"{id}","TLSInfo":{{"TrustRoot":"{root}"}}}}"#));
-        let both = format!("{}{}", certificate("YQ=="), certificate("Yg=="));
-        let managers = || {
-            reply(
-                r#"[{"ID":"two","ManagerStatus":{"Addr":"10.0.0.2:2377"}},{"ID":"joining"},{"ID":"one","ManagerStatus":{}}]"#,
-            )
-        };
-        let answers = [swarm("s", &both), swarm("", &both), swarm("s", ""), reply("{}")];
-        let answers = answers.into_iter().flat_map(|answer| [answer, managers()]);
-        let fake = FakeEngine::with_replies(answers.chain([swarm("s", &both), reply("[]")]).collect());
-        let ca = vec![CaDigest::of_der(b"a"), CaDigest::of_der(b"b")];
-        let (managers, ips) = (vec!["one".into(), "two".into()], vec![[10, 0, 0, 2].into()]);
-        let expected = SwarmPin { swarm: "s".to_owned(), ca, managers, ips };
-        assert_eq!(fake.engine.swarm_pin().await.unwrap(), expected);
-        for _ in 0..4 {
-            fake.engine.swarm_pin().await.unwrap_err();
-        }
     }
 
     #[tokio::test]

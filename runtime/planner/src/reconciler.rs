@@ -1,0 +1,835 @@
+//! State machine of one controller: observe, plan, commit the cluster state, send requests. Events go in, effects come out.
+
+mod hooks;
+mod quorum_recovery;
+mod status;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kit_model::{
+    Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition,
+    ControllerIdentity, Effect, EffectId, Epoch, Event, Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level,
+    Machine, Now, Observation, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, Step, StoreError,
+    SwarmView, Versioned,
+};
+
+use self::hooks::count_changes;
+use self::quorum_recovery::QuorumLoss;
+pub use self::status::{ControllerRole, GroupStatus, MemberStatus, Status};
+use crate::identity::identify_nodes;
+use crate::lease_guard::LeaseGuard;
+use crate::observed::ObservedState;
+use crate::observed::Specs;
+use crate::plan::{plan, service_reports};
+use crate::reconcile_state::ReconcileState;
+
+/// State machine of one controller.
+#[derive(Debug, Clone)]
+pub struct Reconciler {
+    identity: ControllerIdentity,
+    policy: Policy,
+    /// Revision of the boot document, if this is the first manager.
+    first_revision: Option<RevisionId>,
+    next_effect: u64,
+    next_call: u64,
+    seen: Option<SeenState>,
+    specs: Specs,
+    loading: BTreeMap<EffectId, RevisionId>,
+    /// A revision that could not be loaded, the error, and the time of the next attempt.
+    unloadable: Option<(RevisionId, String, u64)>,
+    reconcile_state: Option<ReconcileState>,
+    observing: Option<Pending>,
+    writing: Option<Writing>,
+    requests: Option<SentRequests>,
+    hooks: BTreeMap<EffectId, hooks::RunningHook>,
+    lease_guard: LeaseGuard,
+    /// True while the local Docker Engine reports itself as leader.
+    leads: bool,
+    /// End of the time in which an earlier quorum recovery may still send requests.
+    recovery_until_ms: u64,
+    quorum_loss: QuorumLoss,
+    /// Time of the last write or answer. Earlier observations may lack its effect.
+    settled_ms: u64,
+    next_observation_ms: u64,
+    stopping_engine: Option<Pending>,
+    unknown_writes: u32,
+    /// Highest epoch of a write without an answer. It is never used again.
+    tried_epoch: Epoch,
+    role: ControllerRole,
+    last: LastRun,
+    /// Terminated managers, until a new machine is listed. Providers forget them.
+    dead: BTreeMap<Address, Machine>,
+    engine_started_ms: Option<u64>,
+    reported: BTreeSet<(Option<Address>, &'static str)>,
+}
+
+/// A version of the cluster state, and the time when this controller first read it.
+#[derive(Debug, Clone)]
+struct SeenState {
+    state: Versioned<ClusterState>,
+    first_ms: u64,
+}
+
+/// An effect without an answer.
+#[derive(Debug, Clone)]
+struct Pending {
+    id: EffectId,
+    started_ms: u64,
+}
+
+/// A write of the cluster state without an answer.
+#[derive(Debug, Clone)]
+struct Writing {
+    effect: Pending,
+    state: Box<ClusterState>,
+    then: Then,
+}
+
+/// Next action after a committed write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Then {
+    Nothing,
+    Send(Vec<Step>),
+    TransferLeadership(Address),
+}
+
+/// Requests of one lease that are not all answered.
+#[derive(Debug, Clone)]
+struct SentRequests {
+    calls: BTreeMap<CallId, Call>,
+    /// Groups and results that were reported.
+    reported: BTreeSet<(String, String)>,
+    timeout_ms: u64,
+    is_recovery: bool,
+}
+
+/// The last observation and plan, for the status.
+#[derive(Debug, Clone, Default)]
+struct LastRun {
+    inventory: Option<Arc<Inventory>>,
+    swarm: Option<Arc<SwarmView>>,
+    plan: Plan,
+    converged: bool,
+}
+
+impl Reconciler {
+    /// Creates a controller that has not observed anything.
+    #[must_use]
+    pub fn new(identity: ControllerIdentity, policy: Policy) -> Self {
+        Self {
+            identity,
+            policy,
+            first_revision: None,
+            next_effect: 1,
+            next_call: 1,
+            seen: None,
+            specs: Specs::new(),
+            loading: BTreeMap::new(),
+            unloadable: None,
+            reconcile_state: None,
+            observing: None,
+            writing: None,
+            requests: None,
+            hooks: BTreeMap::new(),
+            lease_guard: LeaseGuard::closed(),
+            leads: false,
+            recovery_until_ms: 0,
+            quorum_loss: QuorumLoss::default(),
+            settled_ms: 0,
+            next_observation_ms: 0,
+            stopping_engine: None,
+            unknown_writes: 0,
+            tried_epoch: Epoch(0),
+            role: ControllerRole::Standby,
+            last: LastRun::default(),
+            dead: BTreeMap::new(),
+            engine_started_ms: None,
+            reported: BTreeSet::new(),
+        }
+    }
+
+    /// Lets this controller write the first cluster state, because its machine was created as the first manager from `revision`.
+    #[must_use]
+    pub fn with_first_revision(mut self, revision: RevisionId) -> Self {
+        self.first_revision = Some(revision);
+        self
+    }
+
+    /// Restores the cluster state that is cached on the state volume. Only quorum recovery uses it.
+    pub fn restore(&mut self, state: Versioned<ClusterState>, spec: Arc<Spec>, now: Now) {
+        self.specs.insert(spec);
+        self.seen.get_or_insert(SeenState { state, first_ms: now.boot_ms });
+    }
+
+    /// The requests that may be sent now. The driver reads it after each [`Self::handle`].
+    #[must_use]
+    pub const fn lease_guard(&self) -> LeaseGuard {
+        self.lease_guard
+    }
+
+    /// Limits and waiting times.
+    #[must_use]
+    pub const fn policy(&self) -> &Policy {
+        &self.policy
+    }
+
+    /// State between observations, while this controller leads.
+    #[must_use]
+    pub const fn reconcile_state(&self) -> Option<&ReconcileState> {
+        self.reconcile_state.as_ref()
+    }
+
+    /// Conditions of the last plan. Cheaper than [`Self::status`].
+    #[must_use]
+    pub fn blocked(&self) -> &[BlockedCondition] {
+        &self.last.plan.blocked
+    }
+
+    /// The last cluster state, for the cache on the state volume.
+    #[must_use]
+    pub fn cluster_state(&self) -> Option<&Versioned<ClusterState>> {
+        self.seen.as_ref().map(|seen| &seen.state)
+    }
+
+    /// Processes an event and returns the effects to execute.
+    #[must_use]
+    pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
+        let mut out = Vec::new();
+        match event {
+            Event::Tick | Event::EngineStarted(_, Ok(())) => {}
+            Event::Observed(id, observation) => {
+                if self.observing.take_if(|observing| observing.id == id).is_some() {
+                    self.observed(*observation, now, &mut out);
+                }
+            }
+            Event::Revision(id, revision, answer) => self.revision_loaded(id, revision, answer, now, &mut out),
+            Event::Committed(id, result) => self.committed(id, result, now, &mut out),
+            Event::Called(id, outcome) => self.answered(id, &outcome, now, &mut out),
+            Event::HookAnswered(id, value) => self.hook_answered(id, value, now),
+            Event::EngineStopped(id, answer) => self.engine_stopped(id, answer, now, &mut out),
+            Event::EngineStarted(_, Err(why)) => {
+                let text = format!("cannot start the local Docker Engine: {why}");
+                out.push(report(Level::Warn, "engine-started", None, text));
+            }
+        }
+        self.expire(now, &mut out);
+        self.schedule(now, &mut out);
+        out
+    }
+
+    fn effect_id(&mut self) -> EffectId {
+        let id = EffectId(self.next_effect);
+        self.next_effect += 1;
+        id
+    }
+
+    /// Time until an effect counts as lost. The driver answers within half of it.
+    const fn timeout_ms(&self) -> u64 {
+        self.policy.call_timeout_ms.saturating_mul(2)
+    }
+
+    /// Ends effects that were never answered.
+    fn expire(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let timeout_ms = self.timeout_ms();
+        let is_lost = |effect: &Pending| now.since(effect.started_ms) >= timeout_ms;
+        self.observing.take_if(|observing| is_lost(observing));
+        if let Some(id) = self.writing.as_ref().filter(|writing| is_lost(&writing.effect)).map(|it| it.effect.id) {
+            self.committed(id, CommitResult::Unknown("no answer".to_owned()), now, out);
+        }
+        let lost = self.requests.iter().filter(|requests| now.boot_ms >= requests.timeout_ms);
+        for id in lost.flat_map(|requests| requests.calls.keys().copied()).collect::<Vec<_>>() {
+            self.answered(id, &Outcome::Unknown("no answer".to_owned()), now, out);
+        }
+        if let Some(id) = self.stopping_engine.as_ref().filter(|stopping| is_lost(stopping)).map(|it| it.id) {
+            self.engine_stopped(id, Err("no answer".to_owned()), now, out);
+        }
+    }
+
+    /// Starts the next observation when it is due and nothing is pending, and the hooks that are due.
+    fn schedule(&mut self, now: Now, out: &mut Vec<Effect>) {
+        let timeout_ms = self.timeout_ms();
+        let pending = [
+            self.observing.as_ref().map(|observing| observing.started_ms + timeout_ms),
+            self.writing.as_ref().map(|writing| writing.effect.started_ms + timeout_ms),
+            self.requests.as_ref().map(|requests| requests.timeout_ms),
+        ];
+        let boot_ms = match pending.into_iter().flatten().min() {
+            Some(boot_ms) => boot_ms,
+            None if now.boot_ms < self.next_observation_ms => self.next_observation_ms,
+            None => {
+                let id = self.effect_id();
+                self.observing = Some(Pending { id, started_ms: now.boot_ms });
+                let full = self.leads || self.role == ControllerRole::Recovering || self.quorum_loss.takes_listing(now);
+                out.push(Effect::Observe { id, full });
+                now.boot_ms + timeout_ms
+            }
+        };
+        let boot_ms = self.start_hooks(now, out).map_or(boot_ms, |hook_ms| hook_ms.min(boot_ms));
+        out.push(Effect::WakeAt { boot_ms });
+    }
+
+    fn observe_in(&mut self, wait_ms: u64, now: Now) {
+        self.next_observation_ms = now.boot_ms.saturating_add(wait_ms);
+    }
+
+    /// Reports each new condition once. Members of a group with the same condition share one report.
+    fn report_conditions(&mut self, blocked: Vec<BlockedCondition>, out: &mut Vec<Effect>) {
+        let key = |blocked: &BlockedCondition| (blocked.address.clone(), blocked.reason.code());
+        let mut new: Vec<(&BlockedCondition, usize)> = Vec::new();
+        for one in blocked.iter().filter(|one| !self.reported.contains(&key(one))) {
+            let group = |blocked: &BlockedCondition| blocked.address.as_ref().map(|address| address.group().to_owned());
+            let is_same = |other: &BlockedCondition| {
+                !one.reason.needs_action() && other.reason.code() == one.reason.code() && group(other) == group(one)
+            };
+            match new.iter_mut().find(|(first, _)| is_same(first)) {
+                Some((_, others)) => *others += 1,
+                None => new.push((one, 0)),
+            }
+        }
+        for (one, others) in new {
+            let kind = if one.reason.needs_action() { "action-required" } else { "pending" };
+            let more = if others > 0 { format!(" (and {others} more of the group)") } else { String::new() };
+            out.push(Effect::Report(Report {
+                level: level_of(&one.reason),
+                kind: kind.to_owned(),
+                address: one.address.clone(),
+                message: format!("{}{more}", one.reason),
+                reason: Some(one.reason.clone()),
+            }));
+        }
+        if blocked.is_empty() && !self.reported.is_empty() {
+            out.push(report(Level::Info, "resolved", None, "nothing is pending".to_owned()));
+        }
+        self.reported = blocked.iter().map(key).collect();
+        self.last.plan = Plan { blocked, risk: self.last.plan.risk, ..Plan::default() };
+        self.last.converged = false;
+    }
+}
+
+fn report(level: Level, kind: &str, address: Option<Address>, message: String) -> Effect {
+    Effect::Report(Report { level, kind: kind.to_owned(), address, message, reason: None })
+}
+
+/// Log level of a condition.
+fn level_of(condition: &Condition) -> Level {
+    match condition {
+        condition if condition.needs_action() => Level::Error,
+        Condition::WouldLoseQuorum { .. }
+        | Condition::StaleVoter { .. }
+        | Condition::TwoMachines { .. }
+        | Condition::NoQuorum { .. }
+        | Condition::RecoveryPending { .. }
+        | Condition::TooManyOperations
+        | Condition::CannotReproduce
+        | Condition::OperatorTerminates { .. }
+        | Condition::ListingFailed { .. }
+        | Condition::SwarmUnreadable { .. }
+        | Condition::HookFailed { .. }
+        | Condition::Backoff { .. }
+        | Condition::OutcomeUnknown { .. } => Level::Warn,
+        _ => Level::Info,
+    }
+}
+
+/// Maximum number of revisions that are loaded at the same time.
+const MAX_LOADS: usize = 8;
+
+/// Interval between the starts of observations without a leader: a new leader acts at once.
+const ELECTION_POLL_MS: u64 = 500;
+
+/// Handles observations: checks the leadership, loads missing revisions, waits for the previous lease, and plans.
+impl Reconciler {
+    fn observed(&mut self, mut seen: Observation, now: Now, out: &mut Vec<Effect>) {
+        if let (Some(Ok(inventory)), Some(Ok(swarm))) = (&seen.inventory, &mut seen.swarm) {
+            let services = service_reports(&seen.boot_findings);
+            *swarm = Arc::new(SwarmView { services, ..identify_nodes(swarm, inventory) });
+        }
+        self.observe_in(self.policy.standby_every_ms, now);
+        let former = self.note_state(&seen, now);
+        // Only the controller on the leader logs the changes of operators.
+        if let (Some(former), Some(seen), Leadership::Leader) = (&former, &self.seen, &seen.leadership) {
+            out.extend(operator_changes(&former.state.value, &seen.state.value));
+            out.extend(count_changes(&former.state.value, &seen.state.value));
+        }
+        if let Some(Ok(inventory)) = &seen.inventory {
+            self.last.inventory = Some(Arc::clone(inventory));
+        }
+        if let Some(Ok(swarm)) = &seen.swarm {
+            self.last.swarm = Some(Arc::clone(swarm));
+        }
+        self.note_dead_managers();
+        if let Some(StateError::TooNew { format }) = &seen.state_unreadable {
+            self.stand_down(ControllerRole::TooOld);
+            self.wait(Condition::TooOld { format: *format }, out);
+            return;
+        }
+        let leads = seen.leadership == Leadership::Leader;
+        let led = std::mem::replace(&mut self.leads, leads);
+        if leads {
+            if !led {
+                let others_end_ms = self.quorum_loss.others_end_ms(self.acted_alone(&seen), &self.policy, now);
+                self.recovery_until_ms = self.recovery_until_ms.max(others_end_ms);
+                self.reconcile_state = Some(ReconcileState::new(now));
+                self.lease_guard = LeaseGuard::closed();
+                self.role = ControllerRole::Waiting;
+                out.push(report(Level::Info, "leads", None, "elected as Swarm leader".to_owned()));
+            }
+            self.quorum_loss.reset(now);
+            self.observe_in(self.policy.observe_every_ms, now);
+            if let Err(condition) = self.reconcile(&seen, now, out) {
+                self.wait(condition, out);
+            }
+            return;
+        }
+        if led {
+            out.push(report(Level::Info, "follows", None, "no longer Swarm leader".to_owned()));
+        }
+        if self.role != ControllerRole::Recovering {
+            self.stand_down(ControllerRole::Standby);
+        }
+        if !matches!(seen.leadership, Leadership::Follower(_)) {
+            self.observe_in(ELECTION_POLL_MS.saturating_sub(now.since(seen.begun.boot_ms)), now);
+        }
+        // A quorum recovery needs the revisions, and could not read them any more.
+        self.load_missing(now, out);
+        self.consider_recovery(&seen, now, out);
+    }
+
+    fn me(&self) -> LeaseHolder {
+        LeaseHolder { member: self.identity.member.clone(), boot_id: self.identity.boot_id.clone() }
+    }
+
+    /// Reports a condition of the whole cluster.
+    fn wait(&mut self, reason: Condition, out: &mut Vec<Effect>) {
+        self.report_conditions(vec![BlockedCondition { address: None, reason }], out);
+    }
+
+    /// True if no other controller acted since the machine booted, as in a new cluster or after a restart of kitc.
+    fn acted_alone(&self, seen: &Observation) -> bool {
+        match &seen.cluster_state {
+            Ok(Some(state)) => state.value.holder.as_ref().is_none_or(|holder| *holder == self.me()),
+            Ok(None) => true,
+            Err(_) => false,
+        }
+    }
+
+    /// Stores a new version of the cluster state, and returns the former one.
+    fn note_state(&mut self, seen: &Observation, now: Now) -> Option<SeenState> {
+        let Ok(Some(state)) = &seen.cluster_state else { return None };
+        if self.seen.as_ref().is_some_and(|known| known.state.version == state.version) {
+            return None;
+        }
+        let is_other = state.value.holder.as_ref().is_some_and(|holder| *holder != self.me());
+        if is_other && self.reconcile_state.is_some() {
+            // After changes by another controller, the timers and results of this one are outdated.
+            self.reconcile_state = Some(ReconcileState::new(now));
+        }
+        // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again and again.
+        let same = self.seen.as_ref().filter(|known| known.state.value.differs_only_in_tickets(&state.value));
+        let first_ms = same.map_or(now.boot_ms, |known| known.first_ms);
+        self.seen.replace(SeenState { state: state.clone(), first_ms })
+    }
+
+    fn stand_down(&mut self, role: ControllerRole) {
+        self.role = role;
+        self.lease_guard = LeaseGuard::closed();
+        self.reconcile_state = None;
+        self.last.converged = false;
+    }
+
+    /// Plans and commits the next steps, if this controller may act.
+    fn reconcile(&mut self, seen: &Observation, now: Now, out: &mut Vec<Effect>) -> Result<(), Condition> {
+        let state = match &seen.cluster_state {
+            Err(StoreError::Corrupt(why)) => return Err(Condition::StoreCorrupt { why: why.clone() }),
+            Err(error) => return Err(Condition::NoQuorum { why: error.to_string() }),
+            Ok(None) => return self.write_first_state(seen, now, out),
+            Ok(Some(state)) => {
+                let mut state = state.clone();
+                // A write without an answer may still be committed, with the generations of its epoch.
+                state.value.epoch = state.value.epoch.max(self.tried_epoch);
+                state
+            }
+        };
+        if let Some(error) = &seen.state_unreadable {
+            return Err(Condition::RevisionUnreadable { why: error.to_string() });
+        }
+        if self.identity.uid.as_ref().is_some_and(|uid| *uid != state.value.uid) {
+            let why = format!("it belongs to {}, another cluster", state.value.uid);
+            return Err(Condition::RevisionUnreadable { why });
+        }
+        if self.load_missing(now, out) {
+            let unloadable = self.unloadable.as_ref().map(|(revision, why, _)| format!("{revision}: {why}"));
+            return unloadable.map_or(Ok(()), |why| Err(Condition::RevisionUnreadable { why }));
+        }
+        let fresh_ms = self.wait_for_lease(&state.value, now)?;
+        let (Some(inventory), Some(swarm)) = (&seen.inventory, &seen.swarm) else {
+            self.observe_in(0, now);
+            return Ok(());
+        };
+        // An earlier listing may lack changes under the previous cluster state.
+        if seen.begun.boot_ms < fresh_ms {
+            self.observe_in(0, now);
+            return Ok(());
+        }
+        let inventory = inventory.as_ref().map_err(|why| Condition::ListingFailed { why: why.clone() })?;
+        let swarm = swarm.as_ref().map_err(|why| Condition::SwarmUnreadable { why: why.clone() })?;
+        if self.role != ControllerRole::LeaseHolder {
+            self.role = ControllerRole::LeaseHolder;
+            out.push(report(Level::Info, "took-over", None, "this controller now manages the cluster".to_owned()));
+        }
+        if self.stopping_engine.is_none() {
+            self.plan(seen, state, inventory, swarm, now, out);
+        }
+        Ok(())
+    }
+
+    /// Waits until no earlier leader and no quorum recovery can send requests. Returns the earliest start of a usable observation.
+    fn wait_for_lease(&mut self, state: &ClusterState, now: Now) -> Result<u64, Condition> {
+        let first_ms = self.seen.as_ref().map_or(now.boot_ms, |seen| seen.first_ms);
+        let is_mine = state.holder.as_ref().is_none_or(|holder| *holder == self.me());
+        let is_open = !is_mine && state.lease == LeaseState::Open;
+        let lease_ms = if is_open { first_ms.saturating_add(self.policy.takeover_ms) } else { 0 };
+        let until_boot_ms = if now.boot_ms < self.recovery_until_ms { self.recovery_until_ms } else { lease_ms };
+        if now.boot_ms < until_boot_ms {
+            self.role = ControllerRole::Waiting;
+            self.next_observation_ms = until_boot_ms.min(now.boot_ms + self.policy.observe_every_ms);
+            return Err(Condition::PreviousLease { until_boot_ms });
+        }
+        Ok(first_ms.max(self.settled_ms).max(self.recovery_until_ms).max(lease_ms))
+    }
+
+    fn plan(
+        &mut self,
+        seen: &Observation,
+        state: Versioned<ClusterState>,
+        inventory: &Inventory,
+        swarm: &SwarmView,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
+        let Some(spec) = self.specs.committed(&state.value) else { return };
+        let timers = self.reconcile_state.get_or_insert_with(|| ReconcileState::new(now));
+        timers.hear_boots(&seen.boot_findings);
+        timers.observe(&spec, inventory, swarm, &state.value, now, &self.policy);
+        let (specs, me) = (&self.specs, &self.identity);
+        let planned = plan(specs, inventory, swarm, &state.value, timers, &self.policy, me, now);
+        self.report_conditions(planned.blocked.clone(), out);
+        self.commit(state, planned, now, out);
+    }
+
+    /// Remembers terminated managers for a quorum recovery.
+    fn note_dead_managers(&mut self) {
+        let (Some(inventory), Some(seen)) = (&self.last.inventory, &self.seen) else { return };
+        let Some(spec) = self.specs.get(&seen.state.value.revision) else { return };
+        let swarm = SwarmView::default();
+        let observed = ObservedState::new(spec, inventory, &swarm);
+        for address in spec.leader_group().into_iter().flat_map(|group| &group.members) {
+            let member = observed.member(address);
+            if member.live().next().is_some() {
+                self.dead.remove(address);
+            } else if let Some(dead) = member.dead() {
+                self.dead.insert(address.clone(), dead.clone());
+            }
+        }
+    }
+
+    /// Writes the first cluster state. Only the first manager does, and only if no volume was ever formed.
+    fn write_first_state(&mut self, seen: &Observation, now: Now, out: &mut Vec<Effect>) -> Result<(), Condition> {
+        let inventory = match &seen.inventory {
+            Some(Ok(inventory)) => inventory,
+            Some(Err(why)) => return Err(Condition::ListingFailed { why: why.clone() }),
+            None => {
+                self.observe_in(0, now);
+                return Ok(());
+            }
+        };
+        if self.seen.is_some() || crate::is_formed(inventory) {
+            return Err(Condition::StoreLost);
+        }
+        if !inventory.complete {
+            return Err(Condition::PartialListing);
+        }
+        let uid = self.identity.uid.clone().or_else(|| seen.cluster_claim.as_ref().map(|claim| claim.uid.clone()));
+        let (Some(revision), Some(uid), Some(_)) =
+            (self.first_revision.clone(), uid, inventory.volume_of(&self.identity.member))
+        else {
+            return Err(Condition::NotFormed);
+        };
+        let effect = Pending { id: self.effect_id(), started_ms: now.boot_ms };
+        let state = Box::new(ClusterState::first(uid, revision.clone()));
+        out.push(Effect::CreateState { id: effect.id, cluster_state: state.clone(), revision });
+        out.push(report(Level::Info, "forms", None, "new cluster: writing the first cluster state".to_owned()));
+        self.writing = Some(Writing { effect, state, then: Then::Nothing });
+        Ok(())
+    }
+
+    /// Loads revisions that are needed. Returns true if some are missing.
+    fn load_missing(&mut self, now: Now, out: &mut Vec<Effect>) -> bool {
+        let Some(seen) = &self.seen else { return false };
+        self.specs.retain(&seen.state.value);
+        let missing = self.specs.missing(&seen.state.value);
+        self.unloadable.take_if(|(revision, ..)| !missing.contains(revision));
+        if self.unloadable.as_ref().is_some_and(|(_, _, retry_ms)| now.boot_ms < *retry_ms) {
+            return true;
+        }
+        for revision in missing.iter().take(MAX_LOADS) {
+            if !self.loading.values().any(|loading| loading == revision) {
+                let id = self.effect_id();
+                self.loading.insert(id, revision.clone());
+                out.push(Effect::LoadRevision { id, revision: revision.clone() });
+            }
+        }
+        !missing.is_empty()
+    }
+
+    fn revision_loaded(
+        &mut self,
+        id: EffectId,
+        revision: RevisionId,
+        answer: Result<Arc<Spec>, String>,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
+        if self.loading.remove(&id).is_none() {
+            return;
+        }
+        match answer {
+            Ok(spec) if spec.revision == revision => {
+                self.specs.insert(spec);
+                self.unloadable = None;
+                if self.loading.is_empty() && self.leads {
+                    self.observe_in(0, now);
+                }
+            }
+            answer => {
+                let why = answer.map_or_else(|why| why, |spec| format!("it contains revision {}", spec.revision));
+                out.push(report(Level::Warn, "revision", None, format!("cannot read revision {revision}: {why}")));
+                self.unloadable = Some((revision, why, now.boot_ms.saturating_add(self.policy.backoff_ms)));
+            }
+        }
+    }
+}
+
+/// Returns a log entry for each change that an operator made between two cluster states.
+fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
+    let mut entries = Vec::new();
+    let mut add = |kind: &str, address, message: String| entries.push(report(Level::Info, kind, address, message));
+    if now.revision != before.revision {
+        let by = now.commits.get(&now.revision).map_or_else(String::new, |commit| format!("{} committed ", commit.by));
+        let text = format!("{by}revision {}, replacing {}", now.revision.short(), before.revision.short());
+        add("committed", None, text);
+    }
+    match (&before.paused, &now.paused) {
+        (Some(_), None) => add("resumed", None, "the cluster is no longer paused".to_owned()),
+        (was, Some(why)) if was.as_ref() != Some(why) => add("paused", None, why.clone()),
+        _ => {}
+    }
+    for approval in now.approvals.difference(&before.approvals) {
+        let text = match approval {
+            Approval::ReplaceVolume(_) => "replacing its volume with an empty one was approved",
+            Approval::Outage(_) => "replacing it was approved, although the Swarm has no leader until it is back",
+            Approval::Rejoin(_) => "rejoining as a new node with the data on its volume was approved",
+            Approval::Replace { .. } => "an operator wants a new machine for it",
+            Approval::Restore { snapshot, .. } => &format!("an operator wants its volume restored from {snapshot}"),
+        };
+        add("approved", Some(approval.address().clone()), text.to_owned());
+    }
+    if now.destroying && !before.destroying {
+        add("destroying", None, "the cluster is being destroyed; repairs have ended".to_owned());
+    }
+    entries
+}
+
+/// From a plan to its results: commits the cluster state, sends the requests under its lease, and handles their answers.
+impl Reconciler {
+    /// Commits the changes of a plan. Without requests and changes, nothing is written.
+    fn commit(&mut self, state: Versioned<ClusterState>, plan: Plan, now: Now, out: &mut Vec<Effect>) {
+        let Versioned { version, value: state } = state;
+        let is_busy = !state.operations.is_empty() || !state.batches.is_empty();
+        let changes = plan.cluster_state.is_some();
+        // More observations do not help a hook that fails.
+        let is_waiting = plan.blocked.iter().any(|one| !matches!(one.reason, Condition::HookFailed { .. }));
+        let is_idle = !changes && plan.steps.is_empty() && !is_busy && !is_waiting;
+        self.last.converged = is_idle && plan.transfer_leadership.is_none();
+        let then = if let Some(address) = &plan.transfer_leadership {
+            Then::TransferLeadership(address.clone())
+        } else if !plan.steps.is_empty() {
+            Then::Send(plan.steps.clone())
+        } else {
+            Then::Nothing
+        };
+        let mut next = plan.cluster_state.clone().unwrap_or_else(|| Box::new(state.clone()));
+        self.last.plan = plan;
+        if then == Then::Nothing && !changes && !self.closes_lease(&state, is_busy, now) {
+            self.observe_in(if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms }, now);
+            return;
+        }
+        let sends = matches!(then, Then::Send(_));
+        let epoch = state.epoch;
+        let starts = next.operations.values().any(|operation| operation.generation.0 > epoch.0)
+            || next.batches.iter().any(|batch| batch.generation.0 > epoch.0);
+        if sends || starts {
+            next.epoch.0 = epoch.0.saturating_add(1);
+        }
+        next.holder = Some(self.me());
+        next.lease = if sends { LeaseState::Open } else { LeaseState::Closed };
+        if let Err(error) = next.to_bytes() {
+            out.push(report(Level::Error, "pending", None, error.to_string()));
+            let blocked = BlockedCondition { address: None, reason: Condition::TooManyOperations };
+            self.report_conditions(vec![blocked], out);
+            return;
+        }
+        self.lease_guard = LeaseGuard::closed();
+        let effect = Pending { id: self.effect_id(), started_ms: now.boot_ms };
+        out.push(Effect::CommitState { id: effect.id, base: version, cluster_state: next.clone() });
+        self.writing = Some(Writing { effect, state: next, then });
+    }
+
+    /// True if the lease of this controller is still open in the cluster state and no longer needed. With a closed lease, a successor
+    /// does not have to wait.
+    fn closes_lease(&self, state: &ClusterState, is_busy: bool, now: Now) -> bool {
+        let is_halted = state.destroying || state.paused.is_some();
+        let is_expired = self.seen.as_ref().is_none_or(|seen| now.since(seen.first_ms) >= self.policy.lease_ms);
+        state.holder.as_ref() == Some(&self.me())
+            && state.lease == LeaseState::Open
+            && !is_halted
+            && (!is_busy || is_expired)
+    }
+
+    fn committed(&mut self, id: EffectId, result: CommitResult, now: Now, out: &mut Vec<Effect>) {
+        let Some(writing) = self.writing.take_if(|writing| writing.effect.id == id) else { return };
+        self.settled_ms = now.boot_ms;
+        self.observe_in(0, now);
+        let version = match result {
+            CommitResult::Committed(version) => version,
+            CommitResult::Stale => {
+                let text = "another controller changed the cluster state first; reading it again".to_owned();
+                out.push(report(Level::Info, "stale", None, text));
+                return;
+            }
+            CommitResult::Unknown(why) => {
+                // A partitioned leader retries more and more slowly.
+                self.unknown_writes = self.unknown_writes.saturating_add(1);
+                self.tried_epoch = self.tried_epoch.max(writing.state.epoch);
+                let wait_ms = self.policy.observe_every_ms.saturating_mul(u64::from(self.unknown_writes.min(8)));
+                self.observe_in(wait_ms, now);
+                let text = format!("cannot tell if the cluster state was written ({why}); reading it again");
+                out.push(report(Level::Warn, "unknown-write", None, text));
+                return;
+            }
+        };
+        self.unknown_writes = 0;
+        let epoch = writing.state.epoch;
+        let state = Versioned { version, value: *writing.state };
+        out.extend(self.seen.iter().flat_map(|seen| count_changes(&seen.state.value, &state.value)));
+        self.seen = Some(SeenState { state, first_ms: now.boot_ms });
+        if let Some(reconcile_state) = &mut self.reconcile_state {
+            reconcile_state.forget_refused();
+        }
+        // The lease lasts from the start of the write.
+        let lease = Lease { epoch, not_after_boot_ms: writing.effect.started_ms.saturating_add(self.policy.lease_ms) };
+        match writing.then {
+            Then::Nothing => {}
+            Then::TransferLeadership(address) => {
+                // After a longer write, the quorum may have changed.
+                if now.boot_ms < lease.not_after_boot_ms {
+                    self.stop_engine(address, now, out);
+                } else {
+                    let text = "writing the cluster state took too long; checking the quorum again".to_owned();
+                    out.push(report(Level::Warn, "late", Some(address), text));
+                }
+            }
+            Then::Send(steps) => {
+                if now.boot_ms.saturating_add(self.policy.lease_margin_ms) >= lease.not_after_boot_ms {
+                    let text = "writing the cluster state took longer than the lease; trying again".to_owned();
+                    out.push(report(Level::Warn, "late", None, text));
+                    return;
+                }
+                self.lease_guard = LeaseGuard::lease(lease);
+                self.send(steps, Authority::Lease(epoch), lease.not_after_boot_ms, now, out);
+            }
+        }
+    }
+
+    fn stop_engine(&mut self, address: Address, now: Now, out: &mut Vec<Effect>) {
+        let id = self.effect_id();
+        self.stopping_engine = Some(Pending { id, started_ms: now.boot_ms });
+        let text = "stopping its Docker Engine, so that another manager becomes leader and replaces it".to_owned();
+        out.push(report(Level::Info, "hand-over", Some(address), text));
+        out.push(Effect::StopLocalEngine { id });
+    }
+
+    /// Sends requests.
+    fn send(
+        &mut self,
+        steps: Vec<Step>,
+        authority: Authority,
+        not_after_boot_ms: u64,
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
+        let mut calls = BTreeMap::new();
+        for step in steps {
+            let id = CallId(self.next_call);
+            self.next_call += 1;
+            let text = format!("{}: {}", step.action.verb(), step.why);
+            out.push(report(Level::Info, "step", Some(step.address.clone()), text));
+            let call = Call { id, address: step.address, authority, not_after_boot_ms, action: step.action };
+            if authority == Authority::Recovery {
+                self.quorum_loss.retries.sent(&call, now, &self.policy);
+            } else if let Some(reconcile_state) = &mut self.reconcile_state {
+                reconcile_state.sent(&call, now, &self.policy);
+            }
+            out.push(Effect::Mutate(call.clone()));
+            calls.insert(id, call);
+        }
+        if !calls.is_empty() {
+            let timeout_ms = not_after_boot_ms.saturating_add(self.timeout_ms());
+            let is_recovery = authority == Authority::Recovery;
+            self.requests = Some(SentRequests { calls, reported: BTreeSet::new(), timeout_ms, is_recovery });
+        }
+    }
+
+    /// Handles the result of a request.
+    fn answered(&mut self, id: CallId, outcome: &Outcome, now: Now, out: &mut Vec<Effect>) {
+        let Some(requests) = &mut self.requests else { return };
+        let Some(call) = requests.calls.remove(&id) else { return };
+        let verb = call.action.verb();
+        let (level, text) = match outcome {
+            Outcome::Done => (Level::Debug, format!("{verb}: done")),
+            Outcome::NotSent(why) => (Level::Info, format!("{verb}: not sent: {why}")),
+            Outcome::Refused(error) => (Level::Warn, format!("{verb}: refused: {error}")),
+            Outcome::Unknown(why) => (Level::Warn, format!("{verb}: result unknown: {why}")),
+        };
+        // The same result of many requests for a group is reported once.
+        if requests.reported.insert((call.address.group().to_owned(), text.clone())) {
+            out.push(report(level, "outcome", Some(call.address.clone()), text));
+        }
+        if requests.is_recovery {
+            self.quorum_loss.retries.answered(&call, outcome, now, &self.policy);
+        } else if let Some(reconcile_state) = &mut self.reconcile_state {
+            reconcile_state.answered(&call, outcome, now, &self.policy);
+        }
+        if requests.calls.is_empty() {
+            self.requests = None;
+            self.lease_guard = LeaseGuard::closed();
+            self.settled_ms = now.boot_ms;
+            self.observe_in(0, now);
+        }
+    }
+
+    fn engine_stopped(&mut self, id: EffectId, answer: Result<(), String>, now: Now, out: &mut Vec<Effect>) {
+        if self.stopping_engine.take_if(|stopping| stopping.id == id).is_none() {
+            return;
+        }
+        let (level, text) = match answer {
+            Ok(()) => (Level::Info, "stopped the local Docker Engine".to_owned()),
+            Err(why) => {
+                self.observe_in(self.policy.backoff_ms, now);
+                (Level::Warn, format!("cannot stop the local Docker Engine: {why}"))
+            }
+        };
+        out.push(report(level, "engine-stopped", None, text));
+    }
+}
