@@ -16,7 +16,7 @@ use kit_runtime::{
 };
 
 use crate::cluster::{ClusterArgs, block_on};
-use crate::committed::{CompiledForCluster, Keep};
+use crate::committed::{CompiledForCluster, RefreshArgs};
 use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
@@ -32,7 +32,7 @@ use crate::{commit, confirm, interrupt, plan, remote, status, watch_exit};
 const HOST_EVERY: Duration = Duration::from_secs(2);
 
 /// Delay before the next attempt to read the cluster.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Default of `--timeout`.
 const TIMEOUT: &str = "30min";
@@ -63,10 +63,10 @@ pub(crate) struct Apply {
     given: InputArgs,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     #[command(flatten)]
-    keep: Keep,
+    keep: RefreshArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -117,8 +117,8 @@ impl Apply {
         Self {
             file: Some(file),
             given: InputArgs::default(),
-            place: ClusterArgs::default(),
-            keep: Keep::default(),
+            cluster_args: ClusterArgs::default(),
+            keep: RefreshArgs::default(),
             yes,
             allow_outage: false,
             watch: false,
@@ -139,18 +139,18 @@ impl Apply {
         let Some(file) = self.file.clone() else { return self.watch_here(or_none(listener)) };
         let listener = listener?;
         let input = Input::new(file, self.given.clone());
-        let served = input.served(&self.place, &self.keep, console)?;
-        let revision = Revision::of(&served.graph)?;
+        let compiled = input.for_cluster(&self.cluster_args, &self.keep, console)?;
+        let revision = Revision::of(&compiled.graph)?;
         if let Some(pace) = self.pace {
             // Before the confirmation prompt.
-            self.place.check_pace(&served.graph, pace)?;
+            self.cluster_args.check_pace(&compiled.graph, pace)?;
         }
         match &self.controller {
-            Some(member) => self.run_controller(&served.graph, &revision, member, listener),
+            Some(member) => self.run_controller(&compiled.graph, &revision, member, listener),
             None => {
-                let exit = self.converge(&served, &revision, listener, console)?;
+                let exit = self.converge(&compiled, &revision, listener, console)?;
                 if matches!(self.format, Format::Human) {
-                    plan::write_outputs(&served.graph.outputs, console)?;
+                    plan::write_outputs(&compiled.graph.outputs, console)?;
                 }
                 Ok(exit)
             }
@@ -160,11 +160,11 @@ impl Apply {
     /// Returns the operator for the cluster. Creates the cluster's state on this machine if it is missing.
     fn operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         if let Some(pace) = self.pace {
-            self.place.set_pace(graph, pace)?;
+            self.cluster_args.set_pace(graph, pace)?;
         }
-        let operator = self.place.make(graph)?;
+        let operator = self.cluster_args.make(graph)?;
         if let Some(file) = &self.file {
-            self.place.remember_file(&graph.cluster.name, file);
+            self.cluster_args.remember_file(&graph.cluster.name, file);
         }
         Ok(operator)
     }
@@ -189,11 +189,11 @@ impl Apply {
         }
         let operator = self.operator(graph)?;
         if !operator.backend.hosts(&member) {
-            return Err(runs_there(&member));
+            return Err(runs_on_its_manager(&member));
         }
         block_on(async {
-            if operator.backend.goes_through().is_none() {
-                operator.backend.give_revision(&member, revision).await?;
+            if operator.backend.only_reachable_member().is_none() {
+                operator.backend.set_first_revision(&member, revision).await?;
             }
             self.replicate(&operator, member, &revision.spec, listener).await
         })
@@ -202,9 +202,11 @@ impl Apply {
     /// Runs the controller of this machine, which is a manager. It reads the cluster from the machine's boot document and the Swarm.
     fn watch_here(&self, listener: Option<Listener>) -> Result<Exit, Failure> {
         let machine = ThisMachine::new(BOOT_DOCUMENT);
-        let member = machine.made_as()?.address;
+        let member = machine.read_boot_document()?.address;
         if let Some(other) = self.controller.as_ref().filter(|other| **other != member.as_str()) {
-            return Err(runs_there(&Address::from(other.as_str())).with_help(format!("this machine is {member}")));
+            return Err(
+                runs_on_its_manager(&Address::from(other.as_str())).with_help(format!("this machine is {member}"))
+            );
         }
         let engine = remote::engine_of_this_machine()?;
         block_on(async {
@@ -225,12 +227,12 @@ impl Apply {
                 }
                 tokio::select! {
                     () = interrupt::received() => return Ok(Exit::Fine),
-                    () = tokio::time::sleep(LOOK_AGAIN_AFTER) => {}
+                    () = tokio::time::sleep(RETRY_INTERVAL) => {}
                 }
             };
-            backend.keep_given(&machine).await?;
+            backend.save_first_revision(&machine).await?;
             let spec = Revision::of(&graph)?.spec;
-            let join_service = backend.ticket_desk(&machine, &graph, events(self.format))?;
+            let join_service = backend.join_service(&machine, &graph, events(self.format))?;
             let join_service = tokio::spawn(join_service.run());
             let ended = self.replicate(&Operator::new(Arc::new(backend)), member, &spec, listener).await;
             join_service.abort();
@@ -266,7 +268,7 @@ impl Apply {
                 Ok(Exit::Fine)
             }
             end = hosted.ended() => match end {
-                Some(Ok((member, ControllerExit::RunsElsewhere))) => Err(runs_elsewhere(&member)),
+                Some(Ok((member, ControllerExit::AlreadyRunning))) => Err(runs_in_another_process(&member)),
                 Some(Err(error)) => Err(error.into()),
                 Some(Ok((_, ControllerExit::Stopped))) | None => Ok(Exit::Fine),
             },
@@ -276,15 +278,15 @@ impl Apply {
     /// Shows the plan, prompts, creates the cluster or commits the change, and waits until it is up to date.
     fn converge(
         &self,
-        served: &CompiledForCluster,
+        compiled: &CompiledForCluster,
         revision: &Revision,
         listener: Option<Listener>,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let begun = Instant::now();
-        let graph = &served.graph;
+        let graph = &compiled.graph;
         block_on(async {
-            if let Some(operator) = self.place.of_graph(graph)?
+            if let Some(operator) = self.cluster_args.of_graph(graph)?
                 && operator.backend.sees_no_swarm()
                 && operator.is_formed().await?
                 && !operator.is_destroyed(&revision.spec).await
@@ -296,16 +298,16 @@ impl Apply {
                 }
                 return self.follow_account(&operator, revision, &shown, begun, console).await;
             }
-            let planned = match self.place.of_graph(graph)? {
+            let planned = match self.cluster_args.of_graph(graph)? {
                 Some(operator) => operator.plan_apply(revision).await?,
                 None => DryRun::of_nothing(revision),
             };
-            served.must_be_over_the_same(&planned)?;
+            compiled.must_be_over_the_same(&planned)?;
             if matches!(self.format, Format::Human) {
-                plan::write(&planned, &served.parameters, console)?;
+                plan::write(&planned, &compiled.parameters, console)?;
                 console.flush()?;
             }
-            served.warn(console);
+            compiled.warn(console);
             plan::refused(&planned)?;
             let changes = !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
             if changes {
@@ -318,7 +320,7 @@ impl Apply {
             // After the confirmation, so that a rejected plan leaves no files.
             let operator = self.operator(graph)?;
             if planned.base.is_none() {
-                operator.give_secrets(&revision.spec, self.place.secrets())?;
+                operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
             }
             let shown = Arc::new(ProgressLine::new());
             let events = events(self.format);
@@ -341,8 +343,8 @@ impl Apply {
             let work = pin!(async {
                 begin(&operator, revision, planned.restarts, self.timeout, &shown).await?;
                 let cluster_state = operator.cluster_state(&revision.spec, self.timeout, &*shown).await?;
-                self.place.share_key(&operator).await?;
-                operator.keep_secrets(&revision.spec, &self.place.secrets()).await?;
+                self.cluster_args.share_key(&operator).await?;
+                operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
                 if changes || self.yes {
                     renew_rights(&operator, revision, &shown).await;
                 }
@@ -351,12 +353,12 @@ impl Apply {
                     let base = match &planned.base {
                         Some(base) => base.clone(),
                         None if planned.restarts => cluster_state.value.revision.clone(),
-                        None => operator.backend.beginning(revision)?.spec.revision.clone(),
+                        None => operator.backend.initial_revision(revision)?.spec.revision.clone(),
                     };
                     let committed = if base == cluster_state.value.revision || planned.base.is_some() {
                         operator.commit(&base, revision, &*shown).await.map(|_| ())
                     } else {
-                        Err(operator.formed_meanwhile(&cluster_state.value.revision))
+                        Err(operator.formed_by_another(&cluster_state.value.revision))
                     };
                     match committed {
                         Ok(_) => {
@@ -412,7 +414,7 @@ impl Apply {
                     operator.backend.cluster()
                 )?;
                 console.flush()?;
-                self.say_who_goes_on(&operator, &revision.spec, console).await?;
+                self.warn_without_controller(&operator, &revision.spec, console).await?;
                 return Ok(Exit::Fine);
             }
             self.summarize(&operator, &spec, begun.elapsed(), console).await?;
@@ -439,7 +441,7 @@ impl Apply {
             if self.watch {
                 return Err(nothing_to_watch());
             }
-            self.say_who_goes_on(&operator, &spec, console).await?;
+            self.warn_without_controller(&operator, &spec, console).await?;
             Ok(Exit::Fine)
         })
     }
@@ -459,7 +461,7 @@ impl Apply {
                 Err(error) => error,
             };
             shown.step(&format!("{}; --watch continues", error.in_one_line()));
-            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            tokio::time::sleep(RETRY_INTERVAL).await;
             if let Ok((_, graph)) = operator.committed_graph().await
                 && let Ok(committed) = Revision::of(&graph)
             {
@@ -480,7 +482,7 @@ impl Apply {
         let through = "To see and change it, add --via ssh://USER@MANAGER to each command";
         if self.no_follow {
             shown.finish();
-            operator.is_told_whole(revision).await?;
+            operator.check_managers_have_revision(revision).await?;
             writeln!(
                 console.out(),
                 "cluster {} is running, and its managers create the other machines\n{through}",
@@ -497,7 +499,7 @@ impl Apply {
         shown.finish();
         result?;
         if revision.spec.groups.values().all(|group| group.role == Role::Manager) {
-            say_done(operator.backend.cluster(), &revision.spec, begun.elapsed(), console)?;
+            print_done(operator.backend.cluster(), &revision.spec, begun.elapsed(), console)?;
         } else {
             let (cluster, seconds) = (operator.backend.cluster(), begun.elapsed().as_secs_f64());
             writeln!(
@@ -521,9 +523,9 @@ impl Apply {
     ) -> Result<(), Failure> {
         let mut report = operator.report(Some(spec)).await?;
         // The controllers of this process report their state a moment after they start.
-        let until = Instant::now() + LOOK_AGAIN_AFTER;
+        let until = Instant::now() + RETRY_INTERVAL;
         while self.watch && report.controller_down.is_some() && Instant::now() < until {
-            tokio::time::sleep(LOOK_AGAIN_AFTER / 10).await;
+            tokio::time::sleep(RETRY_INTERVAL / 10).await;
             report = operator.report(Some(spec)).await?;
         }
         match self.format {
@@ -536,10 +538,10 @@ impl Apply {
                 status::write(
                     &report,
                     false,
-                    &|command| self.place.complete(command, &report.cluster, self.file.as_deref()),
+                    &|command| self.cluster_args.complete(command, &report.cluster, self.file.as_deref()),
                     console,
                 )?;
-                say_done(&report.cluster, spec, took, console)?;
+                print_done(&report.cluster, spec, took, console)?;
             }
         }
         console.flush()
@@ -555,7 +557,12 @@ impl Apply {
     }
 
     /// Warns if no controller repairs the cluster after this process ends.
-    async fn say_who_goes_on(&self, operator: &Operator, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
+    async fn warn_without_controller(
+        &self,
+        operator: &Operator,
+        spec: &Spec,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
         if operator.backend.has_remote_controllers() {
             return Ok(());
         }
@@ -564,7 +571,7 @@ impl Apply {
             report.controllers.iter().any(|controller| controller.runs && controller.process != std::process::id());
         if !others {
             // An error on standard error has nowhere to be reported.
-            let command = self.place.complete(commit::WATCH, &report.cluster, self.file.as_deref());
+            let command = self.cluster_args.complete(commit::WATCH, &report.cluster, self.file.as_deref());
             let warning = commit::controller_down("stops with this process", &command);
             let _ = writeln!(console.err(), "warning: {warning}");
         }
@@ -578,7 +585,7 @@ impl Apply {
                 () = interrupt::received() => return Ok(()),
                 end = hosted.ended() => match end {
                     // Another process already runs the controller of that manager.
-                    Some(Ok((_, ControllerExit::RunsElsewhere | ControllerExit::Stopped))) => {}
+                    Some(Ok((_, ControllerExit::AlreadyRunning | ControllerExit::Stopped))) => {}
                     Some(Err(error)) => return Err(error.into()),
                     None => return Err(nothing_to_watch()),
                 },
@@ -590,11 +597,11 @@ impl Apply {
 /// Waits until `kitc upgrade` has replaced this program.
 async fn replaced() {
     while !kit_runtime::is_replaced() {
-        tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
-fn say_done(cluster: &str, spec: &Spec, took: Duration, console: &mut Console) -> Result<(), Failure> {
+fn print_done(cluster: &str, spec: &Spec, took: Duration, console: &mut Console) -> Result<(), Failure> {
     let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
     Ok(writeln!(console.out(), "cluster {cluster} is up to date (revision {revision}, {seconds:.1} s)")?)
 }
@@ -660,14 +667,14 @@ fn nothing_to_watch() -> Failure {
     )
 }
 
-fn runs_there(member: &Address) -> Failure {
+fn runs_on_its_manager(member: &Address) -> Failure {
     Failure::new(
         Code(kit_runtime::codes::NO_SUCH_MEMBER),
         format!("the controller of {member} runs on its own machine, not on this one"),
     )
 }
 
-fn runs_elsewhere(member: &Address) -> Failure {
+fn runs_in_another_process(member: &Address) -> Failure {
     Failure::new(
         Code(kit_runtime::codes::RUNS_ELSEWHERE),
         format!("another process already runs the controller of {member}"),

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use kit_runtime::{
-    BOOT_DOCUMENT, BootPlaces, ENGINE_STATE, EventLog, EventRecord, EventSink, SERVICES_SOCKET, Supervision,
+    BOOT_DOCUMENT, BootPaths, ENGINE_STATE, EventLog, EventRecord, EventSink, SERVICES_SOCKET, Supervision,
     boot_document_at,
 };
 
@@ -78,7 +78,7 @@ impl Boot {
     /// Boots the machine.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         self.log.start(console.color_err());
-        let places = places(self.document.clone())?;
+        let paths = paths(self.document.clone())?;
         let directory = self.document.parent().unwrap_or(Path::new("."));
         let events = BootEvents { shown: apply::events(self.format), file: EventLog::in_directory(directory) };
         if let Some(engine) = self.supervise {
@@ -87,24 +87,24 @@ impl Boot {
                 Format::Human => "human",
                 Format::Json => "json",
             };
-            let (program, document) = (word(&places.program), word(&self.document));
+            let (program, document) = (word(&paths.program), word(&self.document));
             let boot = [&program, "boot", &document, "--format", format];
             return supervise(engine, boot.map(str::to_owned).to_vec(), &self.document, events);
         }
         if self.service {
-            block_on(async { Ok(kit_runtime::run_service(&places, Arc::new(events), interrupt::received()).await?) })?;
+            block_on(async { Ok(kit_runtime::run_service(&paths, Arc::new(events), interrupt::received()).await?) })?;
             return Ok(Exit::Fine);
         }
         if self.rebalance {
-            match block_on(async { Ok(kit_runtime::report_rebalance(&places).await?) })? {}
+            match block_on(async { Ok(kit_runtime::report_rebalance(&paths).await?) })? {}
         }
         if self.state {
-            let state = block_on(async { Ok(kit_runtime::manager_state(&places).await?) })?;
+            let state = block_on(async { Ok(kit_runtime::manager_state(&paths).await?) })?;
             writeln!(console.out(), "{}", serde_json::json!(state))?;
             return Ok(Exit::Fine);
         }
         block_on(async {
-            let booted = kit_runtime::boot_machine(&places, self.force_new_cluster, &events, interrupt::received());
+            let booted = kit_runtime::boot_machine(&paths, self.force_new_cluster, &events, interrupt::received());
             if booted.await?.is_some() {
                 return Ok(Exit::Fine);
             }
@@ -121,15 +121,15 @@ pub(crate) struct Host {}
 impl Host {
     /// Answers the requests on standard input.
     pub(crate) fn run(self) -> Result<Exit, Failure> {
-        let places = places(BOOT_DOCUMENT.into())?;
-        block_on(async { Ok(kit_runtime::serve_host(&places, std::io::stdin().lock(), std::io::stdout()).await?) })?;
+        let paths = paths(BOOT_DOCUMENT.into())?;
+        block_on(async { Ok(kit_runtime::serve_host(&paths, std::io::stdin().lock(), std::io::stdout()).await?) })?;
         Ok(Exit::Fine)
     }
 }
 
 /// Returns the paths on this machine.
-fn places(document: PathBuf) -> Result<BootPlaces, Failure> {
-    Ok(BootPlaces {
+fn paths(document: PathBuf) -> Result<BootPaths, Failure> {
+    Ok(BootPaths {
         document,
         state: ENGINE_STATE.into(),
         engine_config: ENGINE_CONFIG.into(),

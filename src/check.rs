@@ -12,7 +12,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::find_files::files_of;
 use crate::findings::Findings;
-use crate::formats::Reporting;
+use crate::formats::DiagnosticArgs;
 use crate::inputs::InputArgs;
 use crate::{codes, files, fix, shell_check};
 
@@ -42,7 +42,7 @@ pub(crate) struct Check {
     files: Vec<PathBuf>,
 
     #[command(flatten)]
-    reporting: Reporting,
+    reporting: DiagnosticArgs,
 
     /// Apply safe fixes to the files, and report the remaining errors
     #[arg(long)]
@@ -70,7 +70,7 @@ impl Check {
             self.reporting.judge(&mut findings);
             all.push(findings);
         }
-        said_once(&mut all);
+        remove_duplicates(&mut all);
         let exit = self.reporting.write(&all, console);
         // The process ends here; freeing the memory would only cost time.
         std::mem::forget(all);
@@ -129,12 +129,12 @@ impl Check {
             findings.diagnostics.extend(found);
         }
         if !findings.has_errors() && !self.given.is_empty() {
-            self.with_what_is_given(root, findings);
+            self.check_with_inputs(root, findings);
         }
     }
 
     /// Repeats the check with the given parameters. Missing parameters are not an error here.
-    fn with_what_is_given(&self, root: SourceId, findings: &mut Findings) {
+    fn check_with_inputs(&self, root: SourceId, findings: &mut Findings) {
         let (inputs, wrong) = self.given.read(&mut findings.sources);
         findings.diagnostics.extend(wrong);
         let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
@@ -173,7 +173,7 @@ fn is_of_parameters(path: &Path) -> bool {
 }
 
 /// Removes repeated diagnostics: errors in a module are found again with each file that uses it.
-fn said_once(all: &mut [Findings]) {
+fn remove_duplicates(all: &mut [Findings]) {
     if all.len() < 2 {
         return;
     }
@@ -181,8 +181,8 @@ fn said_once(all: &mut [Findings]) {
     for Findings { sources, diagnostics, .. } in all {
         diagnostics.retain(|found| {
             let Some(source) = sources.get(found.span.source) else { return true };
-            let place = (source.name.clone(), found.span.start, found.span.end);
-            said.insert((place.0, place.1, place.2, found.code.as_str(), found.message.clone()))
+            let location = (source.name.clone(), found.span.start, found.span.end);
+            said.insert((location.0, location.1, location.2, found.code.as_str(), found.message.clone()))
         });
     }
 }
@@ -192,7 +192,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_of_parameters_holds_nothing_but_values() {
+    fn parameter_file_has_only_values() {
         let directory = tempfile::tempdir().unwrap();
         for (text, expected) in [
             ("size = 5\n# so\nzones = [\"a\"]\n", true),

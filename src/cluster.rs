@@ -9,7 +9,7 @@ use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
 use kit_lang::Code;
 use kit_runtime::{BOOT_DOCUMENT, Operator, OperatorError, Revision, SimulatedBackend, SshTunnel};
 
-use crate::committed::{Committed, Keep};
+use crate::committed::{Committed, RefreshArgs};
 use crate::compile::{FileCluster, Input};
 use crate::console::Console;
 use crate::failure::{CodedFailure, Failure};
@@ -27,7 +27,7 @@ const CLUSTER_FILE: &str = "file";
 const STATE_DIRECTORY_VARIABLE: &str = "KIT_SIM_DIR";
 
 /// Returns the state directory for subcommands without `--state-dir`.
-pub(crate) fn kept_by_default() -> PathBuf {
+pub(crate) fn default_state_directory() -> PathBuf {
     std::env::var_os(STATE_DIRECTORY_VARIABLE).map_or_else(|| STATE_DIRECTORY.into(), PathBuf::from)
 }
 
@@ -70,13 +70,13 @@ pub(crate) struct AnyCluster {
     given: InputArgs,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 }
 
 impl Default for ClusterArgs {
     fn default() -> Self {
         let (new_key, secrets, manager) = Default::default();
-        Self { cluster: None, state_dir: kept_by_default(), new_key, secrets, via: None, manager }
+        Self { cluster: None, state_dir: default_state_directory(), new_key, secrets, via: None, manager }
     }
 }
 
@@ -85,11 +85,11 @@ impl ClusterArgs {
     pub(crate) fn make(&self, graph: &Graph) -> Result<Operator, Failure> {
         self.same(&graph.cluster.name)?;
         if let Some(operator) = self.through_manager(&graph.cluster)? {
-            self.keep_key(graph)?;
+            self.store_key(graph)?;
             return Ok(operator);
         }
-        let operator = Operator::new(kit_runtime::make_site(graph, &self.state_dir)?);
-        self.keep_key(graph)?;
+        let operator = Operator::new(kit_runtime::create_backend(graph, &self.state_dir)?);
+        self.store_key(graph)?;
         Ok(operator)
     }
 
@@ -123,7 +123,7 @@ impl ClusterArgs {
         }
         let kept = match self.through_manager(&graph.cluster)? {
             Some(operator) => block_on(async { Ok(operator.backend.swarm_key().await?) })?,
-            None => self.kept_key(&graph)?,
+            None => self.stored_key(&graph)?,
         };
         let key = match kept {
             Some(kept) => kept,
@@ -144,7 +144,7 @@ impl ClusterArgs {
     }
 
     /// Returns the cluster key from this machine or, for a real cluster, from its Swarm.
-    fn kept_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
+    fn stored_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
         match kit_runtime::key_of(&graph.cluster.name, &self.state_dir)? {
             Some(key) => Ok(Some(key)),
             None => match kit_runtime::backend_of(graph, &self.state_dir)? {
@@ -157,17 +157,19 @@ impl ClusterArgs {
     /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the same fingerprint on managers.
     pub(crate) async fn share_key(&self, operator: &Operator) -> Result<(), OperatorError> {
         match kit_runtime::key_of(operator.backend.cluster(), &self.state_dir)? {
-            Some(key) if operator.backend.goes_through().is_none() => operator.backend.keep_swarm_key(&key).await,
+            Some(key) if operator.backend.only_reachable_member().is_none() => {
+                operator.backend.store_swarm_key(&key).await
+            }
             _ => Ok(()),
         }
     }
 
     /// Stores the new key, if the fingerprints of `graph` needed one. Call it before the graph is committed.
-    pub(crate) fn keep_key(&self, graph: &Graph) -> Result<(), Failure> {
+    pub(crate) fn store_key(&self, graph: &Graph) -> Result<(), Failure> {
         let Some(key) = self.new_key.get() else { return Ok(()) };
         match self.through_manager(&graph.cluster)? {
-            Some(operator) => aside(|| block_on(async { Ok(operator.backend.keep_swarm_key(key).await?) })),
-            None => Ok(kit_runtime::keep_key(&graph.cluster.name, &self.state_dir, key)?),
+            Some(operator) => aside(|| block_on(async { Ok(operator.backend.store_swarm_key(key).await?) })),
+            None => Ok(kit_runtime::store_key(&graph.cluster.name, &self.state_dir, key)?),
         }
     }
 
@@ -184,7 +186,7 @@ impl ClusterArgs {
         if let Some(operator) = self.through_manager(cluster)? {
             return Ok(Some(operator));
         }
-        Ok(kit_runtime::site_of(cluster, &self.state_dir)?.map(Operator::new))
+        Ok(kit_runtime::backend_of_provider(cluster, &self.state_dir)?.map(Operator::new))
     }
 
     /// Returns the operator for the cluster of `graph`. Fails if the cluster does not exist yet.
@@ -269,7 +271,7 @@ impl ClusterArgs {
         {
             return Ok(Ok(operator));
         }
-        match kit_runtime::find_site(name, &self.state_dir) {
+        match kit_runtime::find_backend(name, &self.state_dir) {
             Ok(backend) => Ok(Ok(Operator::new(backend))),
             Err(error) if error.code == kit_runtime::codes::NO_CLUSTER => Ok(self.manager()?.ok_or(error)),
             Err(error) => Err(error.into()),
@@ -279,7 +281,7 @@ impl ClusterArgs {
     /// Fails if this machine cannot run clusters on `provider`.
     pub(crate) fn serve(&self, provider: &str) -> Result<(), Failure> {
         match kit_runtime::serve(provider) {
-            Ok(()) if kit_runtime::is_simulated(provider) => self.no_way_into_a_simulation(),
+            Ok(()) if kit_runtime::is_simulated(provider) => self.check_no_via(),
             // Connect now: the committed revision is read through the manager.
             Ok(()) => self.manager().map(|_| ()),
             Err(_) if self.manager()?.is_some() => Ok(()),
@@ -292,7 +294,7 @@ impl ClusterArgs {
         self.manager.observe(self.via.as_deref(), self.cluster.as_deref())
     }
 
-    fn no_way_into_a_simulation(&self) -> Result<(), Failure> {
+    fn check_no_via(&self) -> Result<(), Failure> {
         self.via.as_ref().map_or(Ok(()), |via| {
             let why = format!("the file defines a simulated cluster, but --via names a real machine: {via}");
             Err(Failure::wrong_usage(codes::WRONG_CLUSTER, why))
@@ -302,7 +304,7 @@ impl ClusterArgs {
     fn through_manager(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
         let provider = &cluster.provider.kind;
         if kit_runtime::is_simulated(provider) {
-            return self.no_way_into_a_simulation().map(|()| None);
+            return self.check_no_via().map(|()| None);
         }
         let Some(operator) = self.manager()? else { return Ok(None) };
         let (there, name) = (operator.backend.cluster(), &cluster.name);
@@ -354,11 +356,11 @@ impl ClusterArgs {
         if let Some(via) = self.via.as_ref().filter(|_| !command.contains("--via")) {
             command.push_str(&format!(" --via {via}"));
         }
-        if self.state_dir != kept_by_default() {
+        if self.state_dir != default_state_directory() {
             command.push_str(&format!(" --state-dir {}", quoted(&self.state_dir)));
         }
         let several = || {
-            kit_runtime::find_site(None, &self.state_dir)
+            kit_runtime::find_backend(None, &self.state_dir)
                 .is_err_and(|why| why.code == kit_runtime::codes::MANY_CLUSTERS)
         };
         if !has_name && (self.cluster.is_some() || self.via.is_none() && several()) {
@@ -385,22 +387,22 @@ impl ClusterArgs {
 
 impl AnyCluster {
     /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then observed through its provider.
-    pub(crate) fn take_way(&mut self) -> Result<Option<SshTunnel>, Failure> {
-        Ok(self.place.via.take().map(|to| SshTunnel::open(&to)).transpose()?)
+    pub(crate) fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {
+        Ok(self.cluster_args.via.take().map(|to| SshTunnel::open(&to)).transpose()?)
     }
 
     /// Returns the operator for the cluster. The file only identifies the cluster: other errors in it do not matter, and only the
     /// parameters that the name depends on are needed.
     pub(crate) fn operator(&self, console: &mut Console) -> Result<Operator, Failure> {
-        let Some(file) = self.input() else { return self.place.operator() };
-        let cluster = file.cluster(&self.place, console)?;
+        let Some(file) = self.input() else { return self.cluster_args.operator() };
+        let cluster = file.cluster(&self.cluster_args, console)?;
         if let Some(name) = &cluster.name {
-            self.place.same(name)?;
+            self.cluster_args.same(name)?;
         }
-        if let Some(operator) = self.place.of_file(&cluster)? {
+        if let Some(operator) = self.cluster_args.of_file(&cluster)? {
             return Ok(operator);
         }
-        Err(match self.place.cluster.as_ref().or(cluster.name.as_ref()) {
+        Err(match self.cluster_args.cluster.as_ref().or(cluster.name.as_ref()) {
             Some(name) if cluster.provider.is_none() => {
                 let why =
                     format!("cannot read the provider's settings of cluster {name}: a data source does not answer");
@@ -418,18 +420,18 @@ impl AnyCluster {
     }
 
     /// Returns the options that select the cluster.
-    pub(crate) fn place(&self) -> &ClusterArgs {
-        &self.place
+    pub(crate) fn cluster_args(&self) -> &ClusterArgs {
+        &self.cluster_args
     }
 
     /// Completes a suggested command with the options that select the cluster, so that it works when pasted.
     pub(crate) fn complete(&self, command: &str, cluster: &str) -> String {
-        self.place.complete(command, cluster, self.file.as_deref())
+        self.cluster_args.complete(command, cluster, self.file.as_deref())
     }
 
     /// Returns the revision of the file, or none if it does not compile. Prints no errors.
     pub(crate) fn of_file(&self) -> Option<Revision> {
-        Revision::of(&self.input()?.served_in_silence(&self.place)?.graph).ok()
+        Revision::of(&self.input()?.for_cluster_quietly(&self.cluster_args)?.graph).ok()
     }
 
     /// Returns the file with its inputs. None if no file was given.
@@ -447,13 +449,13 @@ impl AnyCluster {
             return Err(Failure::new(Code(kit_runtime::codes::NO_CLUSTER), why)
                 .with_help("add the cluster's file to the command"));
         };
-        let graph = file.served(&self.place, &Keep::default(), console)?.graph;
+        let graph = file.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
         Ok(Asked { revision: Revision::of(&graph)?, graph, is_committed: false })
     }
 
     /// Registers the cluster on this machine, as `kitc apply` does.
     pub(crate) fn remember(&self, asked: &Asked) -> Result<(), Failure> {
-        self.place.make(&asked.graph).map(|_| ())
+        self.cluster_args.make(&asked.graph).map(|_| ())
     }
 }
 

@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn each_page_begins_with_its_code_and_says_something() {
+    fn each_page_has_its_code_and_text() {
         for info in all() {
             let heading = info.page.lines().next().unwrap_or_default();
             assert!(heading == format!("# {}: {}", info.code, info.title), "{}: {heading}", info.code);

@@ -234,12 +234,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_definition_is_sound() {
+    fn command_definition_is_valid() {
         definition().debug_assert();
     }
 
     #[test]
-    fn the_help_shows_each_verb_once() {
+    fn help_shows_each_command_once() {
         let command = CommandLine::command();
         for verb in command.get_subcommands() {
             let shown = GROUPS.iter().flat_map(|(_, verbs)| *verbs).filter(|name| **name == verb.get_name()).count();

@@ -8,7 +8,7 @@ use kit_model::{RevisionId, Spec};
 use kit_runtime::{Operator, Revision};
 
 use crate::cluster::{ClusterArgs, block_on};
-use crate::committed::Keep;
+use crate::committed::RefreshArgs;
 use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
@@ -30,10 +30,10 @@ pub(crate) struct Commit {
     pub(crate) input: Input,
 
     #[command(flatten)]
-    pub(crate) place: ClusterArgs,
+    pub(crate) cluster_args: ClusterArgs,
 
     #[command(flatten)]
-    pub(crate) keep: Keep,
+    pub(crate) keep: RefreshArgs,
 
     /// Fail unless this revision is committed now; the first digits of its hash are enough
     #[arg(long, value_name = "REVISION")]
@@ -47,14 +47,14 @@ pub(crate) struct Commit {
 impl Commit {
     /// Shows the plan, prompts and commits the new revision.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let served = self.input.served(&self.place, &self.keep, console)?;
-        let graph = &served.graph;
+        let compiled = self.input.for_cluster(&self.cluster_args, &self.keep, console)?;
+        let graph = &compiled.graph;
         let revision = Revision::of(graph)?;
-        let operator = self.place.existing(graph)?;
+        let operator = self.cluster_args.existing(graph)?;
         let planned = block_on(async { Ok(operator.dry_run(&revision).await?) })?;
-        served.must_be_over_the_same(&planned)?;
-        plan::write(&planned, &served.parameters, console)?;
-        served.warn(console);
+        compiled.must_be_over_the_same(&planned)?;
+        plan::write(&planned, &compiled.parameters, console)?;
+        compiled.warn(console);
         let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
         if let Some(wanted) = &self.base {
             self.same(wanted, &base)?;
@@ -63,18 +63,18 @@ impl Commit {
         if base == revision.spec.revision {
             writeln!(console.out(), "revision {} is already committed", base.short())?;
             if self.yes {
-                say_rights(&operator, &revision.spec, console)?;
+                update_permissions(&operator, &revision.spec, console)?;
             }
             return Ok(Exit::Fine);
         }
         confirm::confirm(console, "Commit these changes?", self.yes)?;
-        say_rights(&operator, &revision.spec, console)?;
-        self.place.keep_key(graph)?;
-        block_on(async { Ok(operator.keep_secrets(&revision.spec, &self.place.secrets()).await?) })?;
+        update_permissions(&operator, &revision.spec, console)?;
+        self.cluster_args.store_key(graph)?;
+        block_on(async { Ok(operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?) })?;
         let changed = block_on(async { Ok(operator.commit(&base, &revision, &ProgressLine::new()).await?) })?;
-        self.place.remember_file(&graph.cluster.name, self.input.file());
+        self.cluster_args.remember_file(&graph.cluster.name, self.input.file());
         writeln!(console.out(), "committed revision {} (was {})", changed.now.value.revision.short(), base.short())?;
-        warn_if_on_hold(&operator, planned.paused.as_deref(), &self.place, console)?;
+        warn_if_on_hold(&operator, planned.paused.as_deref(), &self.cluster_args, console)?;
         Ok(Exit::Fine)
     }
 
@@ -92,7 +92,7 @@ impl Commit {
 }
 
 /// Updates the managers' permissions and prints the result on standard error.
-pub(crate) fn say_rights(operator: &Operator, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
+pub(crate) fn update_permissions(operator: &Operator, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
     if let Some(line) = block_on(async { Ok(renew_rights(operator, spec).await) })? {
         let _ = writeln!(console.err(), "{line}");
     }
@@ -115,11 +115,11 @@ pub(crate) async fn renew_rights(operator: &Operator, spec: &Spec) -> Option<Str
 pub(crate) fn warn_if_on_hold(
     operator: &Operator,
     paused: Option<&str>,
-    place: &ClusterArgs,
+    cluster_args: &ClusterArgs,
     console: &mut Console,
 ) -> Result<(), Failure> {
     let report = block_on(async { Ok(operator.report(None).await?) })?;
-    let complete = |command: &str| place.complete(command, &report.cluster, None);
+    let complete = |command: &str| cluster_args.complete(command, &report.cluster, None);
     let mut lines = Vec::new();
     if let Some(why) = paused {
         let command = complete("kitc resume");

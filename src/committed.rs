@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_compiler::{GivenBy, ParameterValue};
+use kit_compiler::{InputSource, ParameterValue};
 use kit_graph::{Graph, Properties, Value};
 use kit_lang::Code;
 use kit_model::RevisionId;
@@ -17,7 +17,7 @@ use crate::printable::printable;
 
 /// Options for values that a change does not keep from the committed revision.
 #[derive(Debug, Clone, Default, Args)]
-pub(crate) struct Keep {
+pub(crate) struct RefreshArgs {
     /// Query all data sources again, instead of keeping the answers of the committed revision
     #[arg(long)]
     pub(crate) refresh: bool,
@@ -94,7 +94,7 @@ impl ParameterSource {
     pub(crate) fn new(parameter: ParameterValue, committed: Option<&Committed>) -> ParameterSource {
         let from = match (parameter.given, committed) {
             (None, _) => ValueFrom::Default,
-            (Some(GivenBy::Revision), Some(committed)) => ValueFrom::Revision(committed.revision.clone()),
+            (Some(InputSource::Revision), Some(committed)) => ValueFrom::Revision(committed.revision.clone()),
             (Some(_), _) => ValueFrom::Given,
         };
         ParameterSource { name: parameter.name, value: parameter.value, from }

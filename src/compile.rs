@@ -15,14 +15,14 @@ use kit_loader::Joined;
 use serde::Serialize;
 
 use crate::cluster::ClusterArgs;
-use crate::committed::{CompiledForCluster, Keep, ParameterSource};
+use crate::committed::{CompiledForCluster, ParameterSource, RefreshArgs};
 use crate::console::Console;
 use crate::data_sources::{Asked, DataSourceResolver, PLACEHOLDER};
 use crate::exit::Exit;
 use crate::failure::{CodedFailure, Failure};
 use crate::files::{STANDARD_INPUT, shown};
 use crate::findings::Findings;
-use crate::formats::Reporting;
+use crate::formats::DiagnosticArgs;
 use crate::inputs::InputArgs;
 use crate::printable::printable;
 use crate::{cluster, codes, files, formats};
@@ -75,16 +75,16 @@ impl Input {
 
     /// Compiles the file. Prints all diagnostics.
     pub(crate) fn graph(&self, console: &mut Console) -> Result<Graph, Failure> {
-        let mut asker = DataSourceResolver::new(&self.file, &cluster::kept_by_default());
+        let mut asker = DataSourceResolver::new(&self.file, &cluster::default_state_directory());
         Ok(self.built(&mut asker, console)?.graph)
     }
 
     /// Compiles the file without a network. Also returns the source of each data source's answer; those that need a network get
     /// placeholders.
     pub(crate) fn offline_graph(&self, console: &mut Console) -> Result<(Graph, BTreeMap<String, Asked>), Failure> {
-        let mut asker = DataSourceResolver::new(&self.file, &cluster::kept_by_default()).offline();
+        let mut asker = DataSourceResolver::new(&self.file, &cluster::default_state_directory()).offline();
         let graph = self.built(&mut asker, console)?.graph;
-        let asked = asker.into_asked();
+        let asked = asker.into_origins();
         let open = asked.iter().filter(|(_, asked)| asked.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
         let open: Vec<String> = open.collect();
         if !open.is_empty() {
@@ -100,7 +100,7 @@ impl Input {
     /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and those that the template can ask for.
     #[cfg(feature = "aws")]
     pub(crate) fn stack(&self, console: &mut Console) -> Result<(Graph, Vec<kit_aws::StackParameter>), Failure> {
-        let asker = || DataSourceResolver::new(&self.file, &cluster::kept_by_default());
+        let asker = || DataSourceResolver::new(&self.file, &cluster::default_state_directory());
         let Built { graph, parameters, .. } = self.built(&mut asker(), console)?;
         let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
         let schema: serde_json::Value = schema.unwrap_or_default();
@@ -138,34 +138,41 @@ impl Input {
 
     /// Compiles the file for a change of its cluster. Values of the committed revision are kept, except as `keep` says. An unsupported
     /// provider is reported first, before missing parameters.
-    pub(crate) fn served(
+    pub(crate) fn for_cluster(
         &self,
-        place: &ClusterArgs,
-        keep: &Keep,
+        cluster_args: &ClusterArgs,
+        keep: &RefreshArgs,
         console: &mut Console,
     ) -> Result<CompiledForCluster, Failure> {
         let mut findings = Findings::default();
-        let served = self.serve(place, keep, &mut findings);
+        let compiled = self.compile_for_cluster(cluster_args, keep, &mut findings);
         if !findings.diagnostics.is_empty() {
             formats::show(&findings, console);
         }
-        served?.ok_or(Failure::Reported)
+        compiled?.ok_or(Failure::Reported)
     }
 
     /// Same as `served`, but prints nothing and returns none on errors.
-    pub(crate) fn served_in_silence(&self, place: &ClusterArgs) -> Option<CompiledForCluster> {
-        self.serve(place, &Keep::default(), &mut Findings::default()).ok().flatten()
+    pub(crate) fn for_cluster_quietly(&self, cluster_args: &ClusterArgs) -> Option<CompiledForCluster> {
+        self.compile_for_cluster(cluster_args, &RefreshArgs::default(), &mut Findings::default()).ok().flatten()
     }
 
     /// Queries the data sources of `served` again. Returns those whose answer differs from the committed one. A data source that does
     /// not answer now is left out.
-    pub(crate) fn new_answers(&self, place: &ClusterArgs, keep: &Keep, served: &CompiledForCluster) -> Vec<NewAnswer> {
-        if keep.refresh || served.graph.lookups.keys().all(|key| !key.contains('.')) {
+    pub(crate) fn new_answers(
+        &self,
+        cluster_args: &ClusterArgs,
+        keep: &RefreshArgs,
+        compiled: &CompiledForCluster,
+    ) -> Vec<NewAnswer> {
+        if keep.refresh || compiled.graph.lookups.keys().all(|key| !key.contains('.')) {
             return Vec::new();
         }
-        let keep = Keep { refresh: true, ..keep.clone() };
-        let Ok(Some(fresh)) = self.serve(place, &keep, &mut Findings::default()) else { return Vec::new() };
-        let committed = served.graph.lookups.iter().filter(|(key, _)| key.contains('.'));
+        let keep = RefreshArgs { refresh: true, ..keep.clone() };
+        let Ok(Some(fresh)) = self.compile_for_cluster(cluster_args, &keep, &mut Findings::default()) else {
+            return Vec::new();
+        };
+        let committed = compiled.graph.lookups.iter().filter(|(key, _)| key.contains('.'));
         let differs = committed.filter_map(|(key, before)| {
             let after = fresh.graph.lookups.get(key).filter(|after| *after != before)?;
             Some(NewAnswer { data_source: format!("meta.{key}"), committed: before.clone(), now: after.clone() })
@@ -173,18 +180,18 @@ impl Input {
         differs.collect()
     }
 
-    fn serve(
+    fn compile_for_cluster(
         &self,
-        place: &ClusterArgs,
-        keep: &Keep,
+        cluster_args: &ClusterArgs,
+        keep: &RefreshArgs,
         findings: &mut Findings,
     ) -> Result<Option<CompiledForCluster>, Failure> {
         if let Some(provider) = self.provider() {
-            place.serve(&provider)?;
+            cluster_args.serve(&provider)?;
         }
         let Some((root, mut inputs)) = self.read(findings) else { return Ok(None) };
-        let mut asker = DataSourceResolver::new(&self.file, place.clusters());
-        let committed = place.committed(&identify(root, &inputs, &mut findings.sources, &mut asker))?;
+        let mut asker = DataSourceResolver::new(&self.file, cluster_args.clusters());
+        let committed = cluster_args.committed(&identify(root, &inputs, &mut findings.sources, &mut asker))?;
         let mut kept = BTreeMap::new();
         if let Some(committed) = &committed {
             if !keep.refresh {
@@ -208,21 +215,26 @@ impl Input {
         let Some(built) = built else { return Ok(None) };
         let parameters =
             built.parameters.into_iter().map(|one| ParameterSource::new(one, committed.as_ref())).collect();
-        let mut served = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
-        served.must_know(&keep.unset, committed.as_ref())?;
-        served.graph = place.with_fingerprints(served.graph, &built.secrets, committed.as_ref())?;
-        Ok(Some(served))
+        let mut compiled = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
+        compiled.must_know(&keep.unset, committed.as_ref())?;
+        compiled.graph = cluster_args.with_fingerprints(compiled.graph, &built.secrets, committed.as_ref())?;
+        Ok(Some(compiled))
     }
 
     /// Returns the cluster that the file defines, as far as the given parameters determine it. Ignores other errors in the file.
-    pub(crate) fn cluster(&self, place: &ClusterArgs, console: &mut Console) -> Result<FileCluster, Failure> {
+    pub(crate) fn cluster(&self, cluster_args: &ClusterArgs, console: &mut Console) -> Result<FileCluster, Failure> {
         let mut findings = Findings::default();
         let Some(root) = load_program(&self.file, &mut findings) else {
             formats::show(&findings, console);
             return Err(Failure::Reported);
         };
         let (inputs, _) = self.given.read(&mut findings.sources);
-        Ok(identify(root, &inputs, &mut findings.sources, &mut DataSourceResolver::new(&self.file, place.clusters())))
+        Ok(identify(
+            root,
+            &inputs,
+            &mut findings.sources,
+            &mut DataSourceResolver::new(&self.file, cluster_args.clusters()),
+        ))
     }
 
     /// Returns the declaration of the parameter or `let` called `name`.
@@ -352,12 +364,12 @@ fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, asker: &mut 
         identity = kit_compiler::identify(sources, root, &inputs);
     }
     let has_hosts = identity.provider.as_ref().is_some_and(|provider| kit_runtime::has_hosts(&provider.kind));
-    let graph = has_hosts.then(|| graph_in_silence(root, inputs, sources, asker)).flatten();
+    let graph = has_hosts.then(|| graph_quietly(root, inputs, sources, asker)).flatten();
     FileCluster { name: identity.name, provider: identity.provider, graph }
 }
 
 /// Compiles a file without reporting its errors.
-fn graph_in_silence(
+fn graph_quietly(
     root: SourceId,
     mut inputs: Inputs,
     sources: &mut Sources,
@@ -432,7 +444,7 @@ pub(crate) struct Compile {
     schema: bool,
 
     #[command(flatten)]
-    reporting: Reporting,
+    reporting: DiagnosticArgs,
 }
 
 impl Compile {
@@ -447,7 +459,7 @@ impl Compile {
         let mut findings = Findings::default();
         let made = if self.schema { self.input.schema(&mut findings) } else { self.graph(&mut findings) };
         if let Some((_, root)) = made {
-            self.reporting.look_for_warnings(root, &mut findings);
+            self.reporting.add_warnings(root, &mut findings);
         }
         self.reporting.judge(&mut findings);
         // Success prints no summary for people.
@@ -465,7 +477,7 @@ impl Compile {
     }
 
     fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
-        let mut asker = DataSourceResolver::new(&self.input.file, &cluster::kept_by_default());
+        let mut asker = DataSourceResolver::new(&self.input.file, &cluster::default_state_directory());
         let Built { graph, bytes, root, .. } = self.input.compile(findings, &mut asker)?;
         let bytes = if self.pretty { graph.to_pretty_string().into_bytes() } else { bytes };
         // The process ends soon; freeing a large graph would only cost time.
@@ -482,8 +494,8 @@ pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diag
     let (text, found) = match read(path) {
         Ok(bytes) => kit_lang::decode(&bytes, next),
         Err(unreadable) => {
-            let place = Span { source: next, start: 0, end: 0 };
-            let mut found = Diagnostic::error(unreadable.code, place, unreadable.message);
+            let span = Span { source: next, start: 0, end: 0 };
+            let mut found = Diagnostic::error(unreadable.code, span, unreadable.message);
             found.help = unreadable.help;
             (String::new(), Some(found))
         }
@@ -540,13 +552,13 @@ pub(crate) fn load_tests(
 
 /// Reads all modules that a file uses.
 pub(crate) fn load_modules(path: &Path, root: SourceId, findings: &mut Findings) {
-    let place = Some(path).filter(|path| *path != Path::new(STANDARD_INPUT));
+    let on_disk = Some(path).filter(|path| *path != Path::new(STANDARD_INPUT));
     let found = kit_loader::load(
         &mut findings.sources,
         root,
-        place,
+        on_disk,
         &kit_loader::Disk,
-        &mut kit_loader::Locked::for_root(place),
+        &mut kit_loader::Locked::for_root(on_disk),
     );
     findings.add(found);
 }

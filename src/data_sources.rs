@@ -95,7 +95,7 @@ impl DataSourceResolver {
     }
 
     /// Returns the origin of each answer.
-    pub(crate) fn into_asked(self) -> BTreeMap<String, Asked> {
+    pub(crate) fn into_origins(self) -> BTreeMap<String, Asked> {
         self.asked
     }
 

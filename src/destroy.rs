@@ -6,7 +6,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_lang::Code;
 use kit_model::VolumeId;
-use kit_runtime::Destruction;
+use kit_runtime::DestroyPlan;
 
 use crate::cluster::{AnyCluster, block_on};
 use crate::console::Console;
@@ -87,7 +87,7 @@ fn count(number: usize, what: &str) -> String {
 const MAX_LINES: usize = 40;
 
 /// Prints the plan: everything that is deleted, and the volumes that are kept.
-fn write(name: &str, planned: &Destruction, console: &mut Console) -> Result<(), Failure> {
+fn write(name: &str, planned: &DestroyPlan, console: &mut Console) -> Result<(), Failure> {
     let out = console.out();
     writeln!(
         out,

@@ -32,13 +32,13 @@ pub(crate) struct Drain {
     timeout: Duration,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 }
 
 impl Drain {
     /// Sets the node's availability, and waits until its tasks have stopped.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.place.operator()?;
+        let operator = self.cluster_args.operator()?;
         let address = Address::from(self.address.as_str());
         let wanted = if self.undo { Availability::Active } else { Availability::Drain };
         block_on(async { Ok(operator.set_availability(&address, wanted, self.timeout).await?) })
@@ -47,7 +47,8 @@ impl Drain {
             writeln!(console.out(), "{address} accepts tasks")?;
         } else {
             let quoted = shlex::try_quote(&self.address).unwrap_or_default();
-            let undo = self.place.complete(&format!("kitc drain {quoted} --undo"), operator.backend.cluster(), None);
+            let undo =
+                self.cluster_args.complete(&format!("kitc drain {quoted} --undo"), operator.backend.cluster(), None);
             writeln!(console.out(), "{address} is drained; it accepts tasks again after `{undo}`")?;
         }
         Ok(Exit::Fine)

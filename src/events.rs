@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kit_lang::Code;
-use kit_runtime::{Brought, EVENTS, EventReader, EventRecord, FORMER_EVENTS};
+use kit_runtime::{CopiedFiles, EVENTS, EventReader, EventRecord, FORMER_EVENTS};
 
 use crate::cluster::{AnyCluster, block_on};
 use crate::console::Console;
@@ -41,23 +41,23 @@ pub(crate) struct Events {
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Interval between reads of logs on other machines, which are copied each time.
-const LOOK_ELSEWHERE_EVERY: Duration = Duration::from_secs(2);
+const REMOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Events {
     /// Prints the events.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console)?;
         let backend = &operator.backend;
-        let elsewhere = backend.looks_elsewhere();
+        let elsewhere = backend.has_remote_files();
         if !elsewhere
             && backend.has_remote_controllers()
-            && !backend.goes_through().is_some_and(|manager| backend.hosts(manager))
+            && !backend.only_reachable_member().is_some_and(|manager| backend.hosts(manager))
         {
             let why = "each manager keeps its own events, and this machine cannot reach the managers";
-            return Err(Failure::new(Code(kit_runtime::codes::NO_WAY), why.to_owned())
+            return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why.to_owned())
                 .with_help("connect through a manager: kitc events --via ssh://USER@MANAGER"));
         }
-        let brought = if elsewhere { Some(Brought::place().map_err(no_place)?) } else { None };
+        let brought = if elsewhere { Some(CopiedFiles::place().map_err(unreadable_events)?) } else { None };
         let mut reader = match &brought {
             Some(brought) => EventReader::of(brought.members()),
             None => EventReader::new(&*operator.backend),
@@ -66,7 +66,7 @@ impl Events {
             if let Some(brought) = &brought {
                 let outcome = block_on(async {
                     let brings = async {
-                        let members = operator.members_elsewhere().await;
+                        let members = operator.remote_managers().await;
                         operator.bring(brought, &members, &[EVENTS, FORMER_EVENTS]).await
                     };
                     tokio::select! {
@@ -78,7 +78,7 @@ impl Events {
                 if let Err(why) = outcome
                     && brought.is_empty()
                 {
-                    return Err(Failure::new(Code(kit_runtime::codes::NO_WAY), why));
+                    return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why));
                 }
             }
             Ok(reader.news()?)
@@ -107,7 +107,7 @@ impl Events {
             let ended = block_on(async {
                 tokio::select! {
                     () = interrupt::received() => Ok(true),
-                    () = tokio::time::sleep(if elsewhere { LOOK_ELSEWHERE_EVERY } else { POLL_INTERVAL }) => Ok(false),
+                    () = tokio::time::sleep(if elsewhere { REMOTE_POLL_INTERVAL } else { POLL_INTERVAL }) => Ok(false),
                 }
             })?;
             if ended {
@@ -118,7 +118,7 @@ impl Events {
     }
 }
 
-fn no_place(error: std::io::Error) -> Failure {
+fn unreadable_events(error: std::io::Error) -> Failure {
     Failure::new(
         Code(kit_runtime::codes::STATE_UNREADABLE),
         format!("cannot create a directory for the events: {error}"),

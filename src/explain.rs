@@ -83,8 +83,8 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
     }
     let declared = input.declaration(address);
     if let Some(declared) = &declared {
-        let place = format!("{}:{}:{}", declared.file, declared.line, declared.column);
-        writeln!(console.out(), "{}  declared at {place}", printable(&declared.text))?;
+        let location = format!("{}:{}:{}", declared.file, declared.line, declared.column);
+        writeln!(console.out(), "{}  declared at {location}", printable(&declared.text))?;
         found.extend(values_of(&graph, declared));
     }
     if found.is_empty() && declared.is_none() {
@@ -93,7 +93,7 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
         known.extend(graph.outputs.keys().map(String::as_str));
         return Err(Failure::new(codes::NOTHING_TO_EXPLAIN, format!("the file has no address {}", printable(address)))
             .with_help(
-                of_what_group(&graph, address)
+                group_hint(&graph, address)
                     .unwrap_or_else(|| format!("addresses begin with {}, cluster or outputs", known.join(", "))),
             ));
     }
@@ -108,7 +108,7 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
 }
 
 /// Returns a hint for an unknown address in a group. None if the address is not in a group.
-fn of_what_group(graph: &Graph, address: &str) -> Option<String> {
+fn group_hint(graph: &Graph, address: &str) -> Option<String> {
     let within = |name: &str| address.strip_prefix(name).filter(|rest| rest.starts_with(['.', '[']));
     let (group, rest) = graph.groups.iter().find_map(|group| Some((group, within(&group.name)?)))?;
     let name = printable(&group.name);
@@ -201,18 +201,18 @@ fn shown(value: &Value) -> String {
 
 fn why(explained: &Explained, asked: &BTreeMap<String, Asked>) -> String {
     let Some(origin) = &explained.origin else { return String::new() };
-    let place = format!("{}:{}:{}", origin.file, origin.line, origin.column);
+    let location = format!("{}:{}:{}", origin.file, origin.line, origin.column);
     match &origin.kind {
-        OriginKind::Literal => format!("written at {place}"),
-        OriginKind::Computed => format!("computed at {place}"),
-        OriginKind::Default => format!("default at {place}"),
-        OriginKind::Param(name) => format!("parameter {name}, set by {place}"),
+        OriginKind::Literal => format!("written at {location}"),
+        OriginKind::Computed => format!("computed at {location}"),
+        OriginKind::Default => format!("default at {location}"),
+        OriginKind::Param(name) => format!("parameter {name}, set by {location}"),
         OriginKind::Lookup(key) => {
             let answered = asked.get(key).map_or_else(String::new, |asked| match &asked.at {
                 Some(at) => format!(", answered by {} at {at}", asked.by),
                 None => format!(", answered by {}", asked.by),
             });
-            format!("data source meta.{key} at {place}{answered}")
+            format!("data source meta.{key} at {location}{answered}")
         }
     }
 }

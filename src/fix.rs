@@ -44,11 +44,11 @@ pub(crate) fn fix(mut text: String, mut check: impl FnMut(&str) -> (Findings, So
             if tried.is_empty() {
                 break None;
             }
-            let mended = mended(&text, tried);
-            let (after, root_after) = check(&mended);
+            let apply_edits = apply_edits(&text, tried);
+            let (after, root_after) = check(&apply_edits);
             let lines: Vec<String> = tried.iter().map(|(found, edits)| line(&findings, found, edits)).collect();
             if helps((&findings, root), (&after, root_after), tried) {
-                break Some((mended, after, root_after, lines));
+                break Some((apply_edits, after, root_after, lines));
             }
             // At least one fix does not help. Try fewer, so that the others are still applied.
             if tried.len() == 1 {
@@ -57,10 +57,10 @@ pub(crate) fn fix(mut text: String, mut check: impl FnMut(&str) -> (Findings, So
             tried = &tried[..tried.len() / 2];
         };
         match better {
-            Some((mended, after, root_after, lines)) => {
+            Some((apply_edits, after, root_after, lines)) => {
                 fixed.lines.extend(lines);
-                fixed.text = Some(mended.clone());
-                (text, findings, root) = (mended, after, root_after);
+                fixed.text = Some(apply_edits.clone());
+                (text, findings, root) = (apply_edits, after, root_after);
             }
             None if chosen.is_empty() => break,
             None => {}
@@ -79,7 +79,7 @@ fn helps(before: (&Findings, SourceId), after: (&Findings, SourceId), tried: &[(
 }
 
 /// Applies the chosen edits to the text.
-fn mended(text: &str, chosen: &[(&Diagnostic, &[Edit])]) -> String {
+fn apply_edits(text: &str, chosen: &[(&Diagnostic, &[Edit])]) -> String {
     let mut text = text.to_owned();
     let mut edits: Vec<&Edit> = chosen.iter().flat_map(|(_, edits)| *edits).collect();
     edits.sort_by_key(|edit| edit.span.start);

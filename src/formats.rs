@@ -13,10 +13,10 @@ use crate::{codes, github, json_diagnostics, render, sarif};
 
 /// Options for the output of diagnostics.
 #[derive(Clone, Debug, Default, Args)]
-pub(crate) struct Reporting {
+pub(crate) struct DiagnosticArgs {
     /// Output format: human, json, sarif or github
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
-    format: Notation,
+    format: DiagnosticFormat,
 
     /// Treat warnings as errors: all of them, or those of a code such as KIT6001; may be repeated
     #[arg(long, value_name = "warnings|CODE", value_parser = denied)]
@@ -35,7 +35,7 @@ pub(crate) enum Format {
 
 /// Output format of diagnostics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-enum Notation {
+enum DiagnosticFormat {
     /// Text for people, on standard error
     #[default]
     Human,
@@ -65,7 +65,7 @@ fn denied(text: &str) -> Result<String, String> {
     Err(format!("expected `{ALL_WARNINGS}` or the code of a warning, which begins with {WARNING_PREFIX}"))
 }
 
-impl Reporting {
+impl DiagnosticArgs {
     /// Turns denied warnings into errors.
     pub(crate) fn judge(&self, findings: &mut Findings) {
         let denied = |found: &Diagnostic| {
@@ -79,7 +79,7 @@ impl Reporting {
 
     /// Returns true if diagnostics are printed for people, on standard error.
     pub(crate) fn is_for_people(&self) -> bool {
-        self.format == Notation::Human
+        self.format == DiagnosticFormat::Human
     }
 
     /// Returns true if `--deny` was given.
@@ -88,7 +88,7 @@ impl Reporting {
     }
 
     /// Adds the warnings that only `check` finds, if `--deny` was given.
-    pub(crate) fn look_for_warnings(&self, root: SourceId, findings: &mut Findings) {
+    pub(crate) fn add_warnings(&self, root: SourceId, findings: &mut Findings) {
         if !self.denies() || findings.has_errors() {
             return;
         }
@@ -101,7 +101,7 @@ impl Reporting {
     /// Writes the diagnostics of all files, and a summary for people. Returns the exit code.
     pub(crate) fn write(&self, all: &[Findings], console: &mut Console) -> Result<Exit, Failure> {
         match self.format {
-            Notation::Human => {
+            DiagnosticFormat::Human => {
                 for findings in all.iter().filter(|findings| !findings.diagnostics.is_empty()) {
                     show(findings, console);
                     let _ = writeln!(console.err());
@@ -109,9 +109,9 @@ impl Reporting {
                 // An error on standard error does not change the result.
                 let _ = writeln!(console.err(), "{}", summary(all));
             }
-            Notation::Json => json_diagnostics::write(all, console.out())?,
-            Notation::Sarif => sarif::write(all, console.out())?,
-            Notation::Github => {
+            DiagnosticFormat::Json => json_diagnostics::write(all, console.out())?,
+            DiagnosticFormat::Sarif => sarif::write(all, console.out())?,
+            DiagnosticFormat::Github => {
                 github::write(all, console.out())?;
                 let _ = writeln!(console.err(), "{}", summary(all));
             }

@@ -28,11 +28,11 @@ fn command(findings: &Findings, found: &Diagnostic) -> String {
     };
     let mut text = found.message.clone();
     for label in &found.labels {
-        let place = findings.sources.get(label.span.source).map_or_else(String::new, |source| {
+        let location = findings.sources.get(label.span.source).map_or_else(String::new, |source| {
             let start = source.position(label.span.start);
             format!("{}:{}:{}: ", source.name, start.line, start.column)
         });
-        text.push_str(&format!("\n{place}{}", label.message));
+        text.push_str(&format!("\n{location}{}", label.message));
     }
     if let Some(help) = &found.help {
         text.push_str(&format!("\nhelp: {help}"));

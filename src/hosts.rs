@@ -39,7 +39,7 @@ pub(crate) enum Access {
 
 impl Hosts {
     /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user of `--via`.
-    pub(crate) fn of(operator: &Operator, place: &ClusterArgs, user: Option<&str>) -> Result<Self, Failure> {
+    pub(crate) fn of(operator: &Operator, cluster_args: &ClusterArgs, user: Option<&str>) -> Result<Self, Failure> {
         let view = block_on(async { Ok(operator.view(None).await?) })?;
         let spec = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
@@ -65,12 +65,12 @@ impl Hosts {
             let access = match engine.clone() {
                 Some(engine) => Access::Container { id: machine.id.to_string(), engine },
                 None => {
-                    let is_via = operator.backend.goes_through() == Some(&address);
+                    let is_via = operator.backend.only_reachable_member() == Some(&address);
                     let hosts = spec.as_ref().ok().filter(|spec| kit_runtime::has_hosts(&spec.provider.kind));
                     let of_revision = hosts.and_then(|spec| SshLogin::of_host(spec.members.get(&address)?));
                     Access::Ssh(match of_revision.or_else(|| operator.backend.login(&address)) {
                         Some(login) => SshLogin { user: user.map(str::to_owned).or(login.user), ..login },
-                        None => SshLogin::new(place.via(), is_via, ip, user)?,
+                        None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
                     })
                 }
             };

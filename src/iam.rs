@@ -32,7 +32,7 @@ pub(crate) struct Iam {
 
     /// Policy to print: operator, administrator, managers or importer
     #[arg(long, value_name = "WHO", value_enum, default_value_t, hide_possible_values = true)]
-    of: Who,
+    of: Principal,
 
     /// Create the managers' role and instance profile, or add missing permissions
     #[arg(long, conflicts_with = "of")]
@@ -41,7 +41,7 @@ pub(crate) struct Iam {
 
 /// Holder of a policy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
-enum Who {
+enum Principal {
     /// A user who applies, commits and destroys
     #[default]
     Operator,
@@ -71,15 +71,15 @@ impl Iam {
             writeln!(console.out(), "{line}")?;
             return Ok(Exit::Fine);
         }
-        if (self.of == Who::Importer) == self.things.is_empty() {
+        if (self.of == Principal::Importer) == self.things.is_empty() {
             let why = "--of importer needs the resources to adopt, and other policies take none";
             return Err(refused(why.to_owned()).with_help("kitc iam FILE --of importer net.vpc=vpc-0123"));
         }
         let policy = match self.of {
-            Who::Operator => kit_aws::of_operator(&graph),
-            Who::Administrator => kit_aws::of_administrator(&spec),
-            Who::Managers => kit_aws::of_managers(&spec),
-            Who::Importer => kit_aws::of_importer(&spec, &self.things).map_err(refused)?,
+            Principal::Operator => kit_aws::of_operator(&graph),
+            Principal::Administrator => kit_aws::of_administrator(&spec),
+            Principal::Managers => kit_aws::of_managers(&spec),
+            Principal::Importer => kit_aws::of_importer(&spec, &self.things).map_err(refused)?,
         };
         writeln!(console.out(), "{policy:#}")?;
         Ok(Exit::Fine)

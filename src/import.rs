@@ -16,12 +16,12 @@ use crate::failure::Failure;
 #[derive(Debug, Args)]
 pub(crate) struct Import {
     #[command(subcommand)]
-    from: From,
+    from: ImportSource,
 }
 
 /// Source of the import.
 #[derive(Debug, Subcommand)]
-enum From {
+enum ImportSource {
     /// Take over a running Swarm without downtime
     Swarm(swarm::Swarm),
     /// Convert a rendered groups document (JSON) of InfraKit to a cluster file
@@ -34,9 +34,9 @@ impl Import {
     /// Runs the import. Writes nothing if the document or the result has errors.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         match self.from {
-            From::Infrakit(command) => command.run(console),
-            From::Swarm(command) => command.run(console),
-            From::Aws(command) => command.run(console),
+            ImportSource::Infrakit(command) => command.run(console),
+            ImportSource::Swarm(command) => command.run(console),
+            ImportSource::Aws(command) => command.run(console),
         }
     }
 }

@@ -83,12 +83,12 @@ impl Init {
         if self.file.exists() && !is_output {
             return Err(exists(&self.file));
         }
-        let Begun { text, findings, root } = match self.template {
-            Some(template) => self.begun(template, self.name.as_deref()),
+        let NewFile { text, findings, root } = match self.template {
+            Some(template) => self.new_file(template, self.name.as_deref()),
             None if std::io::stdin().is_terminal() => {
                 console.flush()?;
                 let input = &mut std::io::stdin().lock();
-                let template = ask_template(input, console.err())?;
+                let template = prompt_for_template(input, console.err())?;
                 self.asked(template, input, console)?
             }
             None => {
@@ -96,7 +96,7 @@ impl Init {
                     codes::NO_TEMPLATE,
                     "a template is needed, and standard input is not a terminal",
                 )
-                .with_help(SAY_IT));
+                .with_help(PASS_IT));
             }
         };
         if findings.has_errors() {
@@ -111,58 +111,58 @@ impl Init {
         files::write_new(&self.file, text.as_bytes())?;
         let shown = files::shown(&self.file);
         let given: String =
-            to_be_given(&findings.sources, root).iter().map(|name| format!(" --set {name}=…")).collect();
+            required_parameters(&findings.sources, root).iter().map(|name| format!(" --set {name}=…")).collect();
         let file = shlex::try_quote(&shown).map_or_else(|_| shown.clone(), |quoted| quoted.into_owned());
         writeln!(console.out(), "created {shown}. Next steps:\n  kitc check {file}\n  kitc simulate {file}{given}")?;
         Ok(Exit::Fine)
     }
 
     /// Returns the template with this cluster name, and its diagnostics.
-    fn begun(&self, template: Template, name: Option<&str>) -> Begun {
+    fn new_file(&self, template: Template, name: Option<&str>) -> NewFile {
         let text = named(template.text(), name);
         let mut findings = Findings::default();
         let root = findings.sources.add(files::shown(&self.file), text.as_str());
         let found = kit_compiler::check(&mut findings.sources, root);
         findings.diagnostics.extend(found.diagnostics);
-        Begun { text, findings, root }
+        NewFile { text, findings, root }
     }
 
     /// Returns the template with a cluster name from a prompt. Prompts again if the name is invalid.
-    fn asked(&self, template: Template, input: &mut impl BufRead, console: &mut Console) -> Result<Begun, Failure> {
+    fn asked(&self, template: Template, input: &mut impl BufRead, console: &mut Console) -> Result<NewFile, Failure> {
         let question = "Cluster name (empty for the template's default): ";
-        let mut begun = self.begun(template, self.name.as_deref());
-        for _ in 0..MAX_ASKED {
+        let mut new_file = self.new_file(template, self.name.as_deref());
+        for _ in 0..MAX_PROMPTS {
             if self.name.is_some() {
                 break;
             }
             let name = ask(input, console.err(), question)?;
-            begun = self.begun(template, (!name.is_empty()).then_some(name.as_str()));
-            if !begun.findings.has_errors() {
+            new_file = self.new_file(template, (!name.is_empty()).then_some(name.as_str()));
+            if !new_file.findings.has_errors() {
                 break;
             }
-            formats::show(&begun.findings, console);
+            formats::show(&new_file.findings, console);
             let _ = writeln!(console.err());
         }
-        if begun.findings.has_errors() && self.name.is_none() {
+        if new_file.findings.has_errors() && self.name.is_none() {
             // The errors were printed after each answer.
             return Err(Failure::Reported);
         }
-        Ok(begun)
+        Ok(new_file)
     }
 }
 
 /// Text of a new file, with its diagnostics.
-struct Begun {
+struct NewFile {
     text: String,
     findings: Findings,
     root: SourceId,
 }
 
 /// Suggested fix for a missing template.
-const SAY_IT: &str = "add --template NAME: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd";
+const PASS_IT: &str = "add --template NAME: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd";
 
 /// Maximum number of attempts to answer a prompt.
-const MAX_ASKED: u32 = 3;
+const MAX_PROMPTS: u32 = 3;
 
 /// Returns the error for a file that already exists.
 pub(crate) fn exists(file: &std::path::Path) -> Failure {
@@ -184,7 +184,7 @@ fn named(template: &str, name: Option<&str>) -> String {
     lines.collect()
 }
 
-fn ask_template(input: &mut impl BufRead, err: &mut impl Write) -> Result<Template, Failure> {
+fn prompt_for_template(input: &mut impl BufRead, err: &mut impl Write) -> Result<Template, Failure> {
     let mut question = "Templates:\n".to_owned();
     let all = Template::value_variants();
     for (number, template) in all.iter().enumerate() {
@@ -194,7 +194,7 @@ fn ask_template(input: &mut impl BufRead, err: &mut impl Write) -> Result<Templa
     }
     question.push_str("Number or name: ");
     let mut none = String::new();
-    for _ in 0..MAX_ASKED {
+    for _ in 0..MAX_PROMPTS {
         let answer = ask(input, err, &question)?;
         if let Some(template) = template_of(&answer) {
             return Ok(template);
@@ -202,7 +202,7 @@ fn ask_template(input: &mut impl BufRead, err: &mut impl Write) -> Result<Templa
         none = format!("unknown template `{}`", printable(&answer));
         question = format!("{none}. Number from 1 to {}, or name: ", all.len());
     }
-    Err(Failure::new(codes::NO_TEMPLATE, none).with_help(SAY_IT))
+    Err(Failure::new(codes::NO_TEMPLATE, none).with_help(PASS_IT))
 }
 
 /// Returns the template that an answer selects by number or name.
@@ -213,7 +213,7 @@ fn template_of(answer: &str) -> Option<Template> {
 }
 
 /// Returns the parameters without a default.
-fn to_be_given(sources: &Sources, root: SourceId) -> Vec<String> {
+fn required_parameters(sources: &Sources, root: SourceId) -> Vec<String> {
     let parsed = kit_lang::parse(sources.get(root).map_or("", |source| source.text.as_str()));
     let params = parsed.file().declarations().filter_map(|one| match one {
         Decl::Param(param) if param.default().is_none() => param.name().map(|name| name.text().to_owned()),
@@ -230,7 +230,7 @@ fn ask(input: &mut impl BufRead, err: &mut impl Write, question: &str) -> Result
         .read_line(&mut answer)
         .map_err(|error| Failure::new(codes::NO_TEMPLATE, format!("cannot read the answer: {error}")))?;
     if read == 0 {
-        return Err(Failure::new(codes::NO_TEMPLATE, "cannot read the answer: end of input").with_help(SAY_IT));
+        return Err(Failure::new(codes::NO_TEMPLATE, "cannot read the answer: end of input").with_help(PASS_IT));
     }
     Ok(answer.trim().to_owned())
 }
@@ -253,10 +253,10 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_answer_is_asked_again_and_not_without_end() {
+    fn invalid_answer_repeats_the_prompt_a_few_times() {
         let answers = |text: &str| {
             let mut shown = Vec::new();
-            let found = ask_template(&mut text.as_bytes(), &mut shown);
+            let found = prompt_for_template(&mut text.as_bytes(), &mut shown);
             (found.ok(), String::from_utf8(shown).unwrap().matches("or name: ").count())
         };
         assert_eq!(answers("2\n"), (Some(Template::Sim), 1));
@@ -266,11 +266,11 @@ mod tests {
     }
 
     #[test]
-    fn what_has_to_be_given_is_told() {
+    fn required_parameters_are_listed() {
         let of = |template: Template| {
             let mut sources = Sources::new();
             let root = sources.add("cluster.kit", template.text());
-            to_be_given(&sources, root)
+            required_parameters(&sources, root)
         };
         assert_eq!(of(Template::Aws), ["ssh_key", "admins"]);
         assert_eq!(of(Template::Sim), Vec::<String>::new());

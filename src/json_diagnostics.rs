@@ -14,7 +14,7 @@ struct Entry<'a> {
     severity: &'a str,
     message: &'a str,
     #[serde(flatten)]
-    place: Place<'a>,
+    place: Location<'a>,
     end_line: u32,
     end_column: u32,
     labels: Vec<Label<'a>>,
@@ -35,7 +35,7 @@ struct Fix<'a> {
 #[derive(Serialize)]
 struct Edit<'a> {
     #[serde(flatten)]
-    place: Place<'a>,
+    place: Location<'a>,
     end_line: u32,
     end_column: u32,
     replacement: &'a str,
@@ -44,12 +44,12 @@ struct Edit<'a> {
 #[derive(Serialize)]
 struct Label<'a> {
     #[serde(flatten)]
-    place: Place<'a>,
+    place: Location<'a>,
     message: &'a str,
 }
 
 #[derive(Serialize)]
-struct Place<'a> {
+struct Location<'a> {
     file: &'a str,
     line: u32,
     column: u32,
@@ -109,10 +109,10 @@ fn edit<'a>(findings: &'a Findings, edit: &'a kit_lang::Edit) -> Edit<'a> {
     }
 }
 
-fn place(findings: &Findings, span: Span) -> Place<'_> {
+fn place(findings: &Findings, span: Span) -> Location<'_> {
     let start = position(findings, span.source, span.start);
     let file = findings.sources.get(span.source).map_or("", |source| source.name.as_str());
-    Place { file, line: start.line, column: start.column }
+    Location { file, line: start.line, column: start.column }
 }
 
 fn position(findings: &Findings, source: SourceId, offset: u32) -> LineColumn {

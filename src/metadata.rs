@@ -1,6 +1,6 @@
 //! `kitc metadata`: queries data sources, sets values for a cluster and writes snapshots.
 
-mod asking;
+mod query;
 pub(crate) mod sources;
 mod tree;
 
@@ -11,7 +11,7 @@ use clap::{Args, Subcommand};
 use kit_compiler::Snapshot;
 use kit_runtime::VarsStore;
 
-use crate::cluster::{ClusterArgs, block_on, kept_by_default};
+use crate::cluster::{ClusterArgs, block_on, default_state_directory};
 use crate::codes;
 use crate::compile::Input;
 use crate::console::Console;
@@ -40,17 +40,17 @@ The standard library declares the data sources of providers. A file declares tho
 Text answers are parsed like the values of --set: lists, maps and records are JSON.")]
 pub(crate) struct Metadata {
     #[command(subcommand)]
-    deed: Deed,
+    verb: Verb,
 }
 
 #[derive(Debug, Subcommand)]
-enum Deed {
+enum Verb {
     /// List the data sources directly below a path
-    Ls(Below),
+    Ls(ListArgs),
     /// Print the answer of a data source
     Cat(Cat),
     /// Show all data sources below a path, with types, documentation and the values on this machine
-    Tree(Below),
+    Tree(ListArgs),
     /// Set values for a cluster, which its file reads as meta.vars
     Set(Set),
     /// Remove values of a cluster
@@ -61,7 +61,7 @@ enum Deed {
 
 /// Options that select the data sources and the output format.
 #[derive(Debug, Args)]
-struct Of {
+struct SourceArgs {
     /// File whose data sources are used; without it, those of the standard library
     #[arg(long, short, value_name = "FILE")]
     file: Option<PathBuf>,
@@ -76,13 +76,13 @@ struct Of {
 
 /// Options of `ls` and `tree`.
 #[derive(Debug, Args)]
-struct Below {
+struct ListArgs {
     /// Path, such as aws or vars.db
     #[arg(value_name = "PATH", default_value = "", hide_default_value = true)]
     path: String,
 
     #[command(flatten)]
-    of: Of,
+    of: SourceArgs,
 }
 
 /// Options of `cat`.
@@ -93,7 +93,7 @@ struct Cat {
     path: String,
 
     #[command(flatten)]
-    of: Of,
+    of: SourceArgs,
 }
 
 /// Options of `set`.
@@ -111,7 +111,7 @@ struct Set {
     given: InputArgs,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 }
 
 /// Options of `unset`.
@@ -122,7 +122,7 @@ struct Unset {
     names: Vec<String>,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 }
 
 /// Options of `snapshot`.
@@ -139,21 +139,21 @@ struct Write {
 impl Metadata {
     /// Runs the subcommand.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        match self.deed {
-            Deed::Ls(below) => tree::ls(&below, console),
-            Deed::Tree(below) => tree::tree(&below, console),
-            Deed::Cat(cat) => cat.run(console),
-            Deed::Set(set) => set.run(console),
-            Deed::Unset(unset) => unset.run(console),
-            Deed::Snapshot(write) => write.run(console),
+        match self.verb {
+            Verb::Ls(below) => tree::ls(&below, console),
+            Verb::Tree(below) => tree::tree(&below, console),
+            Verb::Cat(cat) => cat.run(console),
+            Verb::Set(set) => set.run(console),
+            Verb::Unset(unset) => unset.run(console),
+            Verb::Snapshot(write) => write.run(console),
         }
     }
 }
 
 impl Cat {
     fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let mut question = asking::Question::new(&self.path, self.of.file.as_deref(), &self.of.given, console)?;
-        let (value, asked) = question.answered(&kept_by_default(), console)?;
+        let mut question = query::Question::new(&self.path, self.of.file.as_deref(), &self.of.given, console)?;
+        let (value, asked) = question.answered(&default_state_directory(), console)?;
         let out = console.out();
         match (self.of.format, &value) {
             // Print strings without quotes, but escape control characters.
@@ -185,7 +185,7 @@ impl Set {
             let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
             if let Some(file) = &self.file {
                 // Report the errors of all values in one run.
-                match asking::checked_value(assignment, file, &self.given, console) {
+                match query::checked_value(assignment, file, &self.given, console) {
                     Ok(named) => cluster = Some(named),
                     Err(Failure::Reported) => wrong = true,
                     Err(other) => return Err(other),
@@ -196,25 +196,25 @@ impl Set {
         if wrong {
             return Err(Failure::Reported);
         }
-        change(&self.place, cluster, &changes, console)
+        change(&self.cluster_args, cluster, &changes, console)
     }
 }
 
 impl Unset {
     fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let changes: Vec<(String, Option<String>)> = self.names.into_iter().map(|name| (name, None)).collect();
-        change(&self.place, None, &changes, console)
+        change(&self.cluster_args, None, &changes, console)
     }
 }
 
 fn change(
-    place: &ClusterArgs,
+    cluster_args: &ClusterArgs,
     cluster: Option<String>,
     changes: &[(String, Option<String>)],
     console: &mut Console,
 ) -> Result<Exit, Failure> {
-    let cluster = place.name(cluster)?;
-    let store = VarsStore::of(place.clusters(), &cluster);
+    let cluster = cluster_args.name(cluster)?;
+    let store = VarsStore::of(cluster_args.clusters(), &cluster);
     let before = store.read()?;
     let now = block_on(async { Ok(store.change(changes).await?) })?;
     let out = console.out();

@@ -10,7 +10,7 @@ use serde::Serialize;
 use similar::{ChangeTag, TextDiff};
 
 use crate::cluster::{ClusterArgs, block_on};
-use crate::committed::{Keep, ParameterSource, ValueFrom};
+use crate::committed::{ParameterSource, RefreshArgs, ValueFrom};
 use crate::compile::{Input, NewAnswer};
 use crate::console::Console;
 use crate::exit::Exit;
@@ -29,10 +29,10 @@ pub(crate) struct Plan {
     input: Input,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     #[command(flatten)]
-    keep: Keep,
+    keep: RefreshArgs,
 
     /// Exit with 3 if there are changes
     #[arg(long)]
@@ -46,24 +46,24 @@ pub(crate) struct Plan {
 impl Plan {
     /// Prints the plan.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let served = self.input.served(&self.place, &self.keep, console)?;
-        let revision = Revision::of(&served.graph)?;
-        let plan = match self.place.of_graph(&served.graph)? {
+        let compiled = self.input.for_cluster(&self.cluster_args, &self.keep, console)?;
+        let revision = Revision::of(&compiled.graph)?;
+        let plan = match self.cluster_args.of_graph(&compiled.graph)? {
             Some(operator) => block_on(async { Ok(operator.plan_apply(&revision).await?) })?,
             None => DryRun::of_nothing(&revision),
         };
-        served.must_be_over_the_same(&plan)?;
+        compiled.must_be_over_the_same(&plan)?;
         let new_answers = match plan.base {
-            Some(_) => self.input.new_answers(&self.place, &self.keep, &served),
+            Some(_) => self.input.new_answers(&self.cluster_args, &self.keep, &compiled),
             None => Vec::new(),
         };
         match self.format {
             Format::Human => {
-                write(&plan, &served.parameters, console)?;
+                write(&plan, &compiled.parameters, console)?;
                 Self::write_answers(&new_answers, console)?;
             }
             Format::Json => {
-                let shown = Shown { plan: &plan, parameters: &served.parameters, new_answers: &new_answers };
+                let shown = JsonPlan { plan: &plan, parameters: &compiled.parameters, new_answers: &new_answers };
                 serde_json::to_writer_pretty(&mut *console.out(), &shown).map_err(std::io::Error::from)?;
                 writeln!(console.out())?;
             }
@@ -73,7 +73,7 @@ impl Plan {
             // Without the options: a value may be a secret.
             writeln!(console.out(), "To make these changes, run `kitc apply` with the same options.")?;
         }
-        served.warn(console);
+        compiled.warn(console);
         Ok(match (&plan.refused, plan.is_empty()) {
             (Some(_), _) => Exit::Problem,
             (None, false) if self.exit_code => Exit::Changes,
@@ -100,7 +100,7 @@ impl Plan {
 
 /// A plan for programs.
 #[derive(Serialize)]
-struct Shown<'p> {
+struct JsonPlan<'p> {
     #[serde(flatten)]
     plan: &'p DryRun,
     /// The file's parameters, and where their values come from.

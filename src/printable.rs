@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_that_a_terminal_obeys_is_left() {
+    fn control_characters_are_escaped() {
         let nasty = "a\x1b[2Jb\u{202E}c\u{9b}d\0\te\rf\r\n";
         assert_eq!(printable(nasty), "a\\u{1b}[2Jb\\u{202e}c\\u{9b}d\\u{0}\te\\u{d}f\\u{d}\n");
         assert_eq!(printable_line("a\x1b[m\nerror"), "a\\u{1b}[m\\nerror");

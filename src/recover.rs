@@ -34,7 +34,7 @@ pub(crate) struct Recover {
 impl Recover {
     /// Shows the revision, prompts and recovers the managers.
     pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
-        let way = self.cluster.take_way()?;
+        let way = self.cluster.open_tunnel()?;
         let operator = self.cluster.operator(console)?;
         let asked = self.cluster.asked(&operator, console)?;
         let spec = &asked.revision.spec;
@@ -88,7 +88,7 @@ impl Recover {
                 writeln!(console.out(), "{member} joins as a new node {when}")?;
             }
         }
-        commit::warn_if_on_hold(&operator, None, self.cluster.place(), console)?;
+        commit::warn_if_on_hold(&operator, None, self.cluster.cluster_args(), console)?;
         Ok(Exit::Fine)
     }
 }

@@ -6,7 +6,7 @@ use clap::Args;
 use kit_lang::Code;
 
 use crate::cluster::{ClusterArgs, block_on};
-use crate::committed::Keep;
+use crate::committed::RefreshArgs;
 use crate::compile::Input;
 use crate::confirm;
 use crate::console::Console;
@@ -26,7 +26,7 @@ pub(crate) struct Release {
     input: Input,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -36,7 +36,7 @@ pub(crate) struct Release {
 impl Release {
     /// Shows the hosts, prompts and removes Kit from them.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let graph = self.input.served(&self.place, &Keep::default(), console)?.graph;
+        let graph = self.input.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
         let (name, provider) = (printable_line(&graph.cluster.name), &graph.cluster.provider.kind);
         if !kit_runtime::has_hosts(provider) {
             let why = format!("only hosts of std/ssh can be released, and cluster {name} uses {provider}");
@@ -56,7 +56,7 @@ impl Release {
             confirm::confirm(console, "Remove Kit from these hosts?", self.yes)?;
             console.flush()
         };
-        let released = block_on(kit_runtime::release_hosts(&graph, self.place.clusters(), confirm, &shown));
+        let released = block_on(kit_runtime::release_hosts(&graph, self.cluster_args.clusters(), confirm, &shown));
         shown.finish();
         released?;
         writeln!(console.out(), "cluster {name} is released; the program /usr/local/bin/kitc stays on its hosts")?;

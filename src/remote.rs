@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use kit_lang::Code;
 use kit_runtime::{
-    BOOT_DOCUMENT, Engine, MANAGER_DIRECTORY, ManagerBackend, Operator, SshTunnel, ThisMachine, Through, engine_socket,
+    BOOT_DOCUMENT, Engine, EngineLocation, MANAGER_DIRECTORY, ManagerBackend, Operator, SshTunnel, ThisMachine,
+    engine_socket,
 };
 
 use crate::cluster::block_on;
@@ -41,7 +42,7 @@ impl ThroughManager {
 }
 
 fn there(to: &str, cluster: Option<&str>) -> Result<Operator, Failure> {
-    open(Through::There(SshTunnel::open(to)?), cluster, Path::new(OPERATOR_DIRECTORY))
+    open(EngineLocation::There(SshTunnel::open(to)?), cluster, Path::new(OPERATOR_DIRECTORY))
 }
 
 /// Returns the operator for this machine, if it is a manager. Machines that Kit created have a boot document; on others the Docker
@@ -49,7 +50,7 @@ fn there(to: &str, cluster: Option<&str>) -> Result<Operator, Failure> {
 fn here(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
     let machine = ThisMachine::new(BOOT_DOCUMENT);
     // Only root can read the boot document. Other users of the engine continue below.
-    if machine.made_as().is_ok() {
+    if machine.read_boot_document().is_ok() {
         let engine = engine_of_this_machine()?;
         let asked = async {
             let provider = kit_runtime::provider_of;
@@ -60,7 +61,7 @@ fn here(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
         return Ok(Some(Operator::new(Arc::new(backend))));
     }
     let Some(engine) = engine_here() else { return Ok(None) };
-    match open(Through::Here(engine), cluster, Path::new(MANAGER_DIRECTORY)) {
+    match open(EngineLocation::Here(engine), cluster, Path::new(MANAGER_DIRECTORY)) {
         Ok(operator) => Ok(Some(operator)),
         Err(error) if Path::new(BOOT_DOCUMENT).exists() => Err(error),
         Err(_) => Ok(None),
@@ -79,7 +80,7 @@ pub(crate) fn engine_of_this_machine() -> Result<Engine, Failure> {
         .map_err(|error| Failure::new(Code(kit_runtime::codes::NOT_A_MANAGER), error.to_string()))
 }
 
-fn open(through: Through, cluster: Option<&str>, directory: &Path) -> Result<Operator, Failure> {
+fn open(through: EngineLocation, cluster: Option<&str>, directory: &Path) -> Result<Operator, Failure> {
     let provider = kit_runtime::provider_of;
     let backend =
         aside(|| block_on(async { Ok(ManagerBackend::open(through, cluster, directory, &provider).await?) }))?;

@@ -38,7 +38,7 @@ pub(crate) fn render(findings: &Findings, color: bool, out: &mut impl Write) -> 
         }
         for report in reports(diagnostic, findings, &mut texts) {
             let Some(text) = texts.get(&report.source) else { continue };
-            let report = Drawn { text, report };
+            let report = MietteReport { text, report };
             let mut drawing = String::new();
             if handler.render_report(&mut drawing, &report).is_err() {
                 // Writing to a String does not fail. If it does, print the message without the source.
@@ -236,26 +236,26 @@ impl SourceCode for Text<'_> {
 }
 
 /// A report for miette.
-struct Drawn<'a> {
+struct MietteReport<'a> {
     text: &'a Text<'a>,
     report: Report,
 }
 
-impl fmt::Debug for Drawn<'_> {
+impl fmt::Debug for MietteReport<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.report.message)
     }
 }
 
-impl fmt::Display for Drawn<'_> {
+impl fmt::Display for MietteReport<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.report.message)
     }
 }
 
-impl std::error::Error for Drawn<'_> {}
+impl std::error::Error for MietteReport<'_> {}
 
-impl miette::Diagnostic for Drawn<'_> {
+impl miette::Diagnostic for MietteReport<'_> {
     fn code<'a>(&'a self) -> Option<Box<dyn fmt::Display + 'a>> {
         self.report.code.map(|code| Box::new(code) as Box<dyn fmt::Display>)
     }

@@ -27,19 +27,19 @@ pub(crate) struct Replace {
     address: String,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 }
 
 impl Replace {
     /// Commits the order.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.place.operator()?;
+        let operator = self.cluster_args.operator()?;
         let address = Address::from(self.address.as_str());
         let changed = block_on(async { Ok(operator.order(&address, None).await?) })
             .map_err(|failure| instead_of_file(failure, Some(&self.address)))?;
-        let status = self.place.complete("kitc status", operator.backend.cluster(), None);
+        let status = self.cluster_args.complete("kitc status", operator.backend.cluster(), None);
         writeln!(console.out(), "{} will get a new machine; `{status}` shows the progress", self.address)?;
-        commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.place, console)?;
+        commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console)?;
         Ok(Exit::Fine)
     }
 }

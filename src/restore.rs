@@ -39,7 +39,7 @@ pub(crate) struct Restore {
     list: bool,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -49,7 +49,7 @@ pub(crate) struct Restore {
 impl Restore {
     /// Finds the snapshot, prompts, and commits the order.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.place.operator()?;
+        let operator = self.cluster_args.operator()?;
         let address = Address::from(self.address.as_str());
         let snapshots = block_on(async { Ok(operator.snapshots(&address).await?) })
             .map_err(|failure| instead_of_file(failure, Some(&self.address)))?;
@@ -75,9 +75,9 @@ impl Restore {
             return Err(refused(format!("snapshot {} does not exist any more; nothing was changed", snapshot.id)));
         }
         let changed = block_on(async { Ok(operator.order(&address, Some(&snapshot.id)).await?) })?;
-        let status = self.place.complete("kitc status", operator.backend.cluster(), None);
+        let status = self.cluster_args.complete("kitc status", operator.backend.cluster(), None);
         writeln!(console.out(), "{address} will be restored from {}; `{status}` shows the progress", snapshot.id)?;
-        commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.place, console)?;
+        commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console)?;
         Ok(Exit::Fine)
     }
 

@@ -25,7 +25,7 @@ pub(crate) struct Resume {
     member: Option<String>,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     /// Give this member a new, empty volume; the old volume is kept, but no longer used
     #[arg(long, value_name = "ADDRESS")]
@@ -43,7 +43,7 @@ pub(crate) struct Resume {
 impl Resume {
     /// Updates the cluster state.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.place.operator()?;
+        let operator = self.cluster_args.operator()?;
         let addresses = |texts: &[String]| texts.iter().map(|text| Address::from(text.as_str())).collect();
         let what = kit_runtime::Resume {
             address: self.member.as_deref().map(Address::from),
@@ -55,7 +55,7 @@ impl Resume {
             .map_err(|failure| instead_of_file(failure, self.member.as_deref()))?;
         let text = if changed.unchanged { "nothing to resume" } else { "resumed" };
         writeln!(console.out(), "{text}")?;
-        commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.place, console)?;
+        commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console)?;
         Ok(Exit::Fine)
     }
 }

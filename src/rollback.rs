@@ -23,7 +23,7 @@ pub(crate) struct Rollback {
     to: Option<String>,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -33,7 +33,7 @@ pub(crate) struct Rollback {
 impl Rollback {
     /// Shows the plan, prompts and commits the revision.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let operator = self.place.operator()?;
+        let operator = self.cluster_args.operator()?;
         let target = block_on(async { Ok(operator.rollback_target(None, self.to.as_deref()).await?) })
             .map_err(|failure| instead_of_file(failure, self.to.as_deref()))?;
         let older = block_on(async { Ok(operator.stored_revision(&target).await?) })?;
@@ -43,7 +43,7 @@ impl Rollback {
         plan::refused(&planned)?;
         let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
         confirm::confirm(console, &format!("Go back to revision {}?", target.short()), self.yes)?;
-        commit::say_rights(&operator, &older.spec, console)?;
+        commit::update_permissions(&operator, &older.spec, console)?;
         let changed = block_on(async { Ok(operator.commit(&base, &older, &ProgressLine::new()).await?) })?;
         writeln!(
             console.out(),
@@ -51,7 +51,7 @@ impl Rollback {
             changed.now.value.revision.short(),
             changed.before.revision.short()
         )?;
-        commit::warn_if_on_hold(&operator, planned.paused.as_deref(), &self.place, console)?;
+        commit::warn_if_on_hold(&operator, planned.paused.as_deref(), &self.cluster_args, console)?;
         Ok(Exit::Fine)
     }
 }

@@ -8,7 +8,7 @@ use kit_graph::Population;
 use crate::cluster::ClusterArgs;
 use crate::codes;
 use crate::commit::Commit;
-use crate::committed::Keep;
+use crate::committed::RefreshArgs;
 use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
@@ -32,7 +32,7 @@ pub(crate) struct Scale {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -47,21 +47,25 @@ fn group_and_count(text: &str) -> Result<(String, u32), &'static str> {
 impl Scale {
     /// Finds the parameter and commits its new value.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Self { wanted: (group, count), file, mut place, yes } = self;
+        let Self { wanted: (group, count), file, mut cluster_args, yes } = self;
         // The name in the file may be a parameter, whose value only the cluster knows.
-        if file.is_none() || place.via().is_some() {
-            place.select(place.name(None)?);
+        if file.is_none() || cluster_args.via().is_some() {
+            cluster_args.select(cluster_args.name(None)?);
         }
         let cannot = |why: String| Failure::new(codes::NOT_SCALED, format!("cannot scale {group}: {why}"));
         let file = match file {
             Some(file) => file,
-            None => place.remembered_file(&place.name(None)?).ok_or_else(|| {
+            None => cluster_args.remembered_file(&cluster_args.name(None)?).ok_or_else(|| {
                 cannot("this machine does not know the cluster's file".to_owned())
                     .with_help("add the file to the command")
             })?,
         };
-        let now = Input::new(file.clone(), InputArgs::default()).served(&place, &Keep::default(), console)?;
-        let command = |command: &str| place.complete(command, &now.graph.cluster.name, Some(&file));
+        let now = Input::new(file.clone(), InputArgs::default()).for_cluster(
+            &cluster_args,
+            &RefreshArgs::default(),
+            console,
+        )?;
+        let command = |command: &str| cluster_args.complete(command, &now.graph.cluster.name, Some(&file));
         if !now.is_committed() {
             return Err(cannot("the file or its inputs have changes that are not committed".to_owned())
                 .with_help(format!("`{}` shows them", command("kitc plan FILE"))));
@@ -89,7 +93,7 @@ impl Scale {
             let scales = |change: i64| {
                 let mut wanted = groups.clone();
                 wanted[index].population = Population::Count(u32::try_from(i64::from(before) + change).ok()?);
-                let after = with(change).served_in_silence(&place)?.graph;
+                let after = with(change).for_cluster_quietly(&cluster_args)?.graph;
                 Some(
                     after.groups == wanted
                         && after.resources == now.graph.resources
@@ -103,6 +107,6 @@ impl Scale {
         let input = unchanged()
             .or(input)
             .ok_or_else(|| cannot("no parameter changes only its count, one for one".to_owned()).with_help(help))?;
-        Commit { input, place, keep: Keep::default(), base: Some(now.graph.hash), yes }.run(console)
+        Commit { input, cluster_args, keep: RefreshArgs::default(), base: Some(now.graph.hash), yes }.run(console)
     }
 }

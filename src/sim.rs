@@ -25,61 +25,61 @@ use crate::printable::printable;
 An address is a machine, such as managers.m1 or workers.1, or `leader`.")]
 pub(crate) struct Sim {
     #[command(subcommand)]
-    deed: Deed,
+    verb: Verb,
 }
 
 #[derive(Debug, Subcommand)]
-enum Deed {
+enum Verb {
     /// Terminate machines, as if their host had failed
-    Kill(On),
+    Kill(TargetArgs),
     /// Stop machines
-    Stop(On),
+    Stop(TargetArgs),
     /// Start stopped machines
-    Start(On),
+    Start(TargetArgs),
     /// Reboot machines
-    Reboot(On),
+    Reboot(TargetArgs),
     /// Freeze machines; the cloud still reports them as running
-    Freeze(On),
+    Freeze(TargetArgs),
     /// Let frozen machines continue
-    Thaw(On),
+    Thaw(TargetArgs),
     /// Disconnect machines from all others, but not from the cloud
-    Cut(On),
+    Cut(TargetArgs),
     /// Reconnect machines
-    Mend(On),
+    Mend(TargetArgs),
     /// Destroy the volumes of members
-    LoseVolume(On),
+    LoseVolume(TargetArgs),
     /// Erase the disks of members; this takes effect at their next boot
-    Wipe(On),
+    Wipe(TargetArgs),
     /// Assign the IP addresses of members to unmanaged machines, where they are free
-    UnmanagedResource(On),
+    UnmanagedResource(TargetArgs),
     /// Remove these unmanaged machines
-    Leave(On),
+    Leave(TargetArgs),
     /// Let a worker's Docker Engine claim the identity of a manager
-    Impersonate(On),
+    Impersonate(TargetArgs),
     /// Stop the Docker Engines of machines
-    FailDocker(On),
+    FailDocker(TargetArgs),
     /// Start the Docker Engines of machines
-    StartDocker(On),
+    StartDocker(TargetArgs),
     /// Show the actual machines, voters and volumes
-    Status(Seen),
+    Status(StatusArgs),
 }
 
 /// Targets of a fault.
 #[derive(Debug, Args)]
-struct On {
+struct TargetArgs {
     /// Machines, such as managers.m1 or workers.1, or `leader`
     #[arg(required = true, value_name = "ADDRESS")]
     addresses: Vec<String>,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 }
 
 /// Options of `kitc sim status`.
 #[derive(Debug, Args)]
-struct Seen {
+struct StatusArgs {
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     /// Also show terminated machines
     #[arg(long)]
@@ -89,35 +89,35 @@ struct Seen {
 impl Sim {
     /// Injects the fault, or prints the state.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        match self.deed {
-            Deed::Kill(on) => on.hurt("killed", CloudFault::Kill, console),
-            Deed::Stop(on) => on.hurt("stopped", CloudFault::Stop, console),
-            Deed::Start(on) => on.hurt("started", CloudFault::Start, console),
-            Deed::Reboot(on) => on.hurt("rebooted", CloudFault::Reboot, console),
-            Deed::Freeze(on) => on.hurt("frozen", CloudFault::Freeze, console),
-            Deed::Thaw(on) => on.hurt("thawed", CloudFault::Thaw, console),
-            Deed::Cut(on) => on.hurt("disconnected", CloudFault::Cut, console),
-            Deed::Mend(on) => on.hurt("reconnected", CloudFault::Mend, console),
-            Deed::LoseVolume(on) => on.hurt("volume deleted", CloudFault::LoseVolume, console),
-            Deed::Wipe(on) => on.hurt("disk erased", CloudFault::WipeDisk, console),
-            Deed::Impersonate(on) => on.hurt("impersonated by a worker", CloudFault::Impersonate, console),
-            Deed::FailDocker(on) => on.hurt("Docker Engine stopped", CloudFault::FailDocker, console),
-            Deed::StartDocker(on) => on.hurt("Docker Engine started", CloudFault::StartDocker, console),
-            Deed::UnmanagedResource(on) => {
+        match self.verb {
+            Verb::Kill(on) => on.inject("killed", CloudFault::Kill, console),
+            Verb::Stop(on) => on.inject("stopped", CloudFault::Stop, console),
+            Verb::Start(on) => on.inject("started", CloudFault::Start, console),
+            Verb::Reboot(on) => on.inject("rebooted", CloudFault::Reboot, console),
+            Verb::Freeze(on) => on.inject("frozen", CloudFault::Freeze, console),
+            Verb::Thaw(on) => on.inject("thawed", CloudFault::Thaw, console),
+            Verb::Cut(on) => on.inject("disconnected", CloudFault::Cut, console),
+            Verb::Mend(on) => on.inject("reconnected", CloudFault::Mend, console),
+            Verb::LoseVolume(on) => on.inject("volume deleted", CloudFault::LoseVolume, console),
+            Verb::Wipe(on) => on.inject("disk erased", CloudFault::WipeDisk, console),
+            Verb::Impersonate(on) => on.inject("impersonated by a worker", CloudFault::Impersonate, console),
+            Verb::FailDocker(on) => on.inject("Docker Engine stopped", CloudFault::FailDocker, console),
+            Verb::StartDocker(on) => on.inject("Docker Engine started", CloudFault::StartDocker, console),
+            Verb::UnmanagedResource(on) => {
                 on.strange("used by an unmanaged machine", CloudFault::UnmanagedResource, console)
             }
-            Deed::Leave(on) => on.strange("free again", CloudFault::RemoveStranger, console),
-            Deed::Status(seen) => seen.status(console),
+            Verb::Leave(on) => on.strange("free again", CloudFault::RemoveStranger, console),
+            Verb::Status(seen) => seen.status(console),
         }
     }
 }
 
-impl On {
-    fn hurt(&self, done: &str, hurt: fn(Address) -> CloudFault, console: &mut Console) -> Result<Exit, Failure> {
-        let backend = self.place.simulated()?;
-        refuse_strange(&backend, &self.addresses, false)?;
+impl TargetArgs {
+    fn inject(&self, done: &str, inject: fn(Address) -> CloudFault, console: &mut Console) -> Result<Exit, Failure> {
+        let backend = self.cluster_args.simulated()?;
+        check_targets_exist(&backend, &self.addresses, false)?;
         for text in &self.addresses {
-            let address = backend.hurt(text, hurt)?;
+            let address = backend.inject(text, inject)?;
             writeln!(console.out(), "{}: {done}", printable(address.as_str()))?;
         }
         Ok(Exit::Fine)
@@ -126,13 +126,13 @@ impl On {
     fn strange(
         &self,
         done: &str,
-        hurt: fn(std::net::IpAddr) -> CloudFault,
+        inject: fn(std::net::IpAddr) -> CloudFault,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let backend = self.place.simulated()?;
-        refuse_strange(&backend, &self.addresses, true)?;
+        let backend = self.cluster_args.simulated()?;
+        check_targets_exist(&backend, &self.addresses, true)?;
         for text in &self.addresses {
-            let ip = backend.hurt_ip(text, hurt)?;
+            let ip = backend.inject_at_ip(text, inject)?;
             writeln!(console.out(), "{ip}: {done}")?;
         }
         Ok(Exit::Fine)
@@ -140,7 +140,7 @@ impl On {
 }
 
 /// Fails if a target never existed, before any fault is injected. `ips_too` allows IP addresses.
-fn refuse_strange(backend: &SimulatedBackend, texts: &[String], ips_too: bool) -> Result<(), Failure> {
+fn check_targets_exist(backend: &SimulatedBackend, texts: &[String], ips_too: bool) -> Result<(), Failure> {
     let known = backend.addresses()?;
     for text in texts {
         let address = Address::from(text.as_str());
@@ -176,9 +176,9 @@ const LEADER: &str = "leader";
 /// Maximum number of machines that a message lists.
 const MAX_NAMED: usize = 8;
 
-impl Seen {
+impl StatusArgs {
     fn status(&self, console: &mut Console) -> Result<Exit, Failure> {
-        let backend = self.place.simulated()?;
+        let backend = self.cluster_args.simulated()?;
         let lines = backend.truth(self.all).map_err(|error| Failure::new(Code(error.code), error.message))?;
         for line in lines {
             writeln!(console.out(), "{}", printable(&line))?;

@@ -247,7 +247,7 @@ impl Simulate {
             }
             Format::Json => writeln!(console.out(), "{}", json_of(&run))?,
         }
-        Ok(if run.breach.is_some() { Exit::Problem } else { Exit::Fine })
+        Ok(if run.violation.is_some() { Exit::Problem } else { Exit::Fine })
     }
 
     fn explore(
@@ -283,7 +283,7 @@ impl Simulate {
                                 totals.0 += run.ended_ms;
                                 totals.1 += faults.len() as u64;
                             }
-                            if run.breach.is_some()
+                            if run.violation.is_some()
                                 && let Ok(mut broken) = broken.lock()
                             {
                                 broken.push((which, run));
@@ -325,14 +325,14 @@ impl Simulate {
             .collect();
         let took = begun.elapsed();
         match self.format {
-            Format::Human => self.say_findings(&findings, broken.len(), runs, totals, took, console)?,
+            Format::Human => self.print_findings(&findings, broken.len(), runs, totals, took, console)?,
             Format::Json => {
                 let found: Vec<serde_json::Value> = findings
                     .iter()
                     .map(|finding| {
                         serde_json::json!({
                             "seed": finding.run.seed,
-                            "breach": finding.run.breach,
+                            "breach": finding.run.violation,
                             "schedule": flags(&finding.run.faults),
                             "shortest": flags(&finding.shortest),
                         })
@@ -345,7 +345,7 @@ impl Simulate {
         Ok(if broken.is_empty() { Exit::Fine } else { Exit::Problem })
     }
 
-    fn say_findings(
+    fn print_findings(
         &self,
         findings: &[Finding<'_>],
         broken: usize,
@@ -357,16 +357,16 @@ impl Simulate {
         let file = self.file.as_ref().map(|file| format!(" {}", files::shown(file))).unwrap_or_default();
         let out = console.out();
         for finding in findings {
-            let Some(breach) = &finding.run.breach else { continue };
+            let Some(violation) = &finding.run.violation else { continue };
             writeln!(
                 out,
                 "invariant {} violated with seed {} after {}",
-                breach.invariant,
+                violation.invariant,
                 finding.run.seed,
-                span(breach.at_ms)
+                span(violation.at_ms)
             )?;
-            writeln!(out, "  expected: never {}", breach.never)?;
-            writeln!(out, "  found:    {}", breach.what)?;
+            writeln!(out, "  expected: never {}", violation.never)?;
+            writeln!(out, "  found:    {}", violation.what)?;
             let flags = flags(&finding.shortest).join(" ");
             writeln!(out, "  Run: kitc simulate{file} --seed {} {flags}\n", finding.run.seed)?;
         }

@@ -54,23 +54,26 @@ struct Target {
     address: String,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 }
 
 impl Target {
     /// Returns the access to the machine, and closes the connection to the manager.
     fn access(self) -> Result<Access, Failure> {
         let (user, address) = self.address.split_once('@').map_or((None, &*self.address), |(a, b)| (Some(a), b));
-        let operator = self.place.operator()?;
-        let (hosts, cluster) = (Hosts::of(&operator, &self.place, user)?, operator.backend.cluster());
+        let operator = self.cluster_args.operator()?;
+        let (hosts, cluster) = (Hosts::of(&operator, &self.cluster_args, user)?, operator.backend.cluster());
         if hosts.spec.is_ok_and(|spec| kit_runtime::is_simulated(&spec.provider.kind)) {
             return Err(Failure::new(codes::NO_LOGIN, "simulated machines have no shell and no logs").with_help(
-                format!("`{}` shows what the controllers did", self.place.complete("kitc events", cluster, None)),
+                format!(
+                    "`{}` shows what the controllers did",
+                    self.cluster_args.complete("kitc events", cluster, None)
+                ),
             ));
         }
         let found = hosts.running.into_iter().find(|host| host.address.as_str() == address);
         found.map(|host| host.access).ok_or_else(|| {
-            let status = self.place.complete("kitc status", cluster, None);
+            let status = self.cluster_args.complete("kitc status", cluster, None);
             Failure::new(Code(kit_runtime::codes::NO_SUCH_MEMBER), format!("{address} has no running machine"))
                 .with_help(format!("`{status}` lists the machines"))
         })

@@ -13,7 +13,7 @@ use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::findings::Findings;
-use crate::formats::Reporting;
+use crate::formats::DiagnosticArgs;
 use crate::junit::{self, Case, Suite};
 use crate::printable::printable;
 use crate::test_files::Unit;
@@ -53,12 +53,12 @@ pub(crate) struct Test {
     junit: Option<PathBuf>,
 
     #[command(flatten)]
-    reporting: Reporting,
+    reporting: DiagnosticArgs,
 }
 
 /// Results of all files.
 #[derive(Debug, Default)]
-struct Tally {
+struct TestTotals {
     passed: usize,
     failed: usize,
     declared: usize,
@@ -73,9 +73,9 @@ impl Test {
     /// Runs the tests of all files in parallel and prints the results.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let units = test_files::units(&self.files)?;
-        let mut tally = Tally::default();
+        let mut tally = TestTotals::default();
         for ran in self.all(&units) {
-            self.tell(ran, &mut tally, console)?;
+            self.print_results(ran, &mut tally, console)?;
         }
         if let Some(path) = &self.junit {
             files::write_atomically(path, junit::document(&tally.suites).as_bytes())?;
@@ -97,7 +97,7 @@ impl Test {
 
     /// Runs all tests and returns the results in the order of the files. If there are more processors than files, several threads share
     /// the tests of a file; each of them reads the file.
-    fn all(&self, units: &[Unit]) -> Vec<Ran> {
+    fn all(&self, units: &[Unit]) -> Vec<FileResults> {
         let processors = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
         let shares = processors.div_ceil(units.len().max(1));
         let jobs: Vec<(&Unit, usize)> =
@@ -121,11 +121,11 @@ impl Test {
                 let joined = workers
                     .into_iter()
                     .map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-                joined.flatten().collect::<Vec<(usize, Ran)>>()
+                joined.flatten().collect::<Vec<(usize, FileResults)>>()
             })
         };
         done.sort_by_key(|(job, _)| *job);
-        let mut all: Vec<Ran> = Vec::with_capacity(units.len());
+        let mut all: Vec<FileResults> = Vec::with_capacity(units.len());
         for (job, ran) in done {
             match all.last_mut() {
                 // Each share of a file finds the same errors in the file itself.
@@ -147,7 +147,7 @@ impl Test {
     }
 
     /// Runs a share of a file's tests: every `shares`th test, starting at number `share`.
-    fn one(&self, unit: &Unit, share: usize, shares: usize) -> Ran {
+    fn one(&self, unit: &Unit, share: usize, shares: usize) -> FileResults {
         let mut findings = Findings::default();
         let joined = match &unit.tests {
             Some(tests) => {
@@ -167,10 +167,16 @@ impl Test {
                 }
             }
         }
-        let mut ran =
-            Ran { unit: unit.clone(), findings, declared: 0, outcomes: Vec::new(), others: Vec::new(), is_wrong: true };
+        let mut ran = FileResults {
+            unit: unit.clone(),
+            findings,
+            declared: 0,
+            outcomes: Vec::new(),
+            others: Vec::new(),
+            is_wrong: true,
+        };
         let Some((root, joined)) = joined.filter(|_| !ran.findings.has_errors()) else { return ran };
-        self.reporting.look_for_warnings(root, &mut ran.findings);
+        self.reporting.add_warnings(root, &mut ran.findings);
         self.reporting.judge(&mut ran.findings);
         if ran.findings.has_errors() {
             if let Some(joined) = &joined {
@@ -217,7 +223,7 @@ impl Test {
             });
             told.diagnostics.extend(findings.diagnostics);
             told.omitted += findings.omitted;
-            ran.outcomes.push((path, outcome, Told { passed, drawing }));
+            ran.outcomes.push((path, outcome, TestOutput { passed, drawing }));
         }
         ran.is_wrong = ran.findings.has_errors();
         if !self.reporting.is_for_people() {
@@ -232,7 +238,7 @@ impl Test {
     }
 
     /// Prints the results of a file: its errors, and a line for each test, followed by the errors of that test.
-    fn tell(&self, ran: Ran, tally: &mut Tally, console: &mut Console) -> Result<(), Failure> {
+    fn print_results(&self, ran: FileResults, tally: &mut TestTotals, console: &mut Console) -> Result<(), Failure> {
         tally.declared += ran.declared;
         tally.wrong_files += usize::from(ran.is_wrong);
         let suite = |path: &Path| Suite { file: files::shown(path), error: None, cases: Vec::new() };
@@ -284,7 +290,7 @@ impl Test {
         Ok(())
     }
 
-    fn nothing_to_run(&self, tally: &Tally) -> Failure {
+    fn nothing_to_run(&self, tally: &TestTotals) -> Failure {
         match &self.filter {
             Some(text) if tally.declared > 0 => {
                 let (among, has) = match tally.declared {
@@ -302,7 +308,7 @@ impl Test {
 }
 
 /// Results of a file.
-struct Ran {
+struct FileResults {
     unit: Unit,
     /// Errors in the file itself. For the output formats of programs, also the diagnostics of its tests.
     findings: Findings,
@@ -310,13 +316,13 @@ struct Ran {
     is_wrong: bool,
     declared: usize,
     /// The tests: the file that contains it, the result, and the text to print.
-    outcomes: Vec<(PathBuf, TestOutcome, Told)>,
+    outcomes: Vec<(PathBuf, TestOutcome, TestOutput)>,
     /// Diagnostics of the other shares.
     others: Vec<Findings>,
 }
 
 /// Result of a test, as text.
-struct Told {
+struct TestOutput {
     passed: bool,
     /// Diagnostics, without and with colours.
     drawing: Option<(String, String)>,

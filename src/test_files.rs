@@ -78,7 +78,7 @@ mod tests {
     use crate::find_files::MAX_DEPTH;
 
     #[test]
-    fn a_test_is_found_in_a_file_that_is_not_laid_out() {
+    fn test_is_found_in_an_unformatted_file() {
         let directory = tempfile::tempdir().unwrap();
         for (name, text) in [
             ("indented.kit", "let a = 1\n  test \"a\" {}\n"),
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn a_test_is_found_behind_a_link_and_no_circle_is_followed() {
+    fn links_are_followed_but_not_in_cycles() {
         use std::os::unix::fs::symlink;
         let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         fs::write(elsewhere.path().join("far.kit"), "test \"a\" {}\n").unwrap();

@@ -8,7 +8,7 @@ use kit_simulator::{Fault, Line, Run, SimulatedCluster, Who};
 use crate::failure::Failure;
 
 /// Returns true if the timeline shows a line without `--verbose`: routine events are left out.
-fn is_news(line: &Line) -> bool {
+fn is_notable(line: &Line) -> bool {
     match line.kind.as_str() {
         "pending" => line.level > Level::Info,
         "resolved" | "leads" | "follows" => false,
@@ -66,7 +66,7 @@ impl<'a> Page<'a> {
             writeln!(out, "The simulated cloud replaces the file's provider.")?;
         }
         writeln!(out)?;
-        for line in run.lines.iter().filter(|line| verbose || is_news(line)) {
+        for line in run.lines.iter().filter(|line| verbose || is_notable(line)) {
             let who = format!("{:<12}", line.who);
             let style = match (line.kind.as_str(), line.level) {
                 ("broken", _) | (_, Level::Error) => "1;31",
@@ -113,11 +113,17 @@ impl<'a> Page<'a> {
             }
         }
         let census = &run.totals;
-        match &run.breach {
-            Some(breach) => {
+        match &run.violation {
+            Some(violation) => {
                 let flags = flags(&run.faults).join(" ");
-                writeln!(out, "{} at {}: {}", self.paint("1;31", "VIOLATED"), self.clock(breach.at_ms), breach.what)?;
-                writeln!(out, "Invariant {}: never {}", breach.invariant, breach.never)?;
+                writeln!(
+                    out,
+                    "{} at {}: {}",
+                    self.paint("1;31", "VIOLATED"),
+                    self.clock(violation.at_ms),
+                    violation.what
+                )?;
+                writeln!(out, "Invariant {}: never {}", violation.invariant, violation.never)?;
                 writeln!(out, "Reproduce: --seed {} {flags}", run.seed)?;
             }
             None => {
@@ -176,7 +182,7 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
     serde_json::json!({
         "seed": run.seed,
         "faults": flags(&run.faults),
-        "breach": run.breach,
+        "breach": run.violation,
         "whole_ms": run.ready_ms,
         "ended_ms": run.ended_ms,
         "faults_over_ms": run.faults_over_ms,

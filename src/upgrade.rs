@@ -40,7 +40,7 @@ impl Upgrade {
         // Kit never replaces a host, so workers on hosts would keep their version.
         let has_hosts = block_on(async { Ok(operator.last_known_graph().await) })?
             .is_some_and(|(_, graph)| kit_runtime::has_hosts(&graph.cluster.provider.kind));
-        let managers = members(&report, has_hosts && operator.backend.goes_through().is_none());
+        let managers = members(&report, has_hosts && operator.backend.only_reachable_member().is_none());
         if managers.is_empty() {
             let why = format!("no manager of {} has a machine", report.cluster);
             return Err(

@@ -4,14 +4,14 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use kit_model::Spec;
-use kit_runtime::{Operator, Over};
+use kit_runtime::{DestroyOutcome, Operator};
 use tokio::time::sleep;
 
 /// Interval between checks. It is long, because each check queries the provider.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Waits until the cluster is destroyed. A new cluster of the same name counts as another one.
-pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> Over {
+pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> DestroyOutcome {
     let mut met = None;
     loop {
         match &met {
@@ -27,10 +27,10 @@ pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> Over {
 }
 
 /// Prints why the watch ends.
-pub(crate) fn say(operator: &Operator, over: &Over) {
+pub(crate) fn say(operator: &Operator, over: &DestroyOutcome) {
     let volumes = match over {
-        Over::Gone => "no volumes are left".to_owned(),
-        Over::Kept(volumes) => {
+        DestroyOutcome::Gone => "no volumes are left".to_owned(),
+        DestroyOutcome::Kept(volumes) => {
             let ids: Vec<&str> = volumes.iter().map(kit_model::VolumeId::as_str).collect();
             format!("volumes {} are kept", ids.join(", "))
         }

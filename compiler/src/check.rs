@@ -150,7 +150,7 @@ enum State {
 
 /// The place of a value, for messages.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Place {
+pub(crate) enum ValueContext {
     /// A field, parameter, argument, constant or output.
     Named(Name),
     /// An element, a key, a message, a result.
@@ -593,11 +593,11 @@ impl Checker<'_> {
         match self.expr(module, expr) {
             _ if self.program.is_range(module, expr) => drop(self.infer(module, expr)),
             Expr::If { condition, then, otherwise } => {
-                self.check(module, *condition, &Ty::Bool, Place::Computed);
+                self.check(module, *condition, &Ty::Bool, ValueContext::Computed);
                 self.assuming(module, *condition, true, |checker| checker.count(module, *then));
                 self.assuming(module, *condition, false, |checker| checker.count(module, *otherwise));
             }
-            _ => self.check(module, expr, &Ty::Int, Place::Named(own::COUNT)),
+            _ => self.check(module, expr, &Ty::Int, ValueContext::Named(own::COUNT)),
         }
     }
 
@@ -606,7 +606,7 @@ impl Checker<'_> {
             match item {
                 Item::Member(member) => {
                     if let MemberId::Computed(id) = member.id {
-                        checker.check(module, id, &Ty::Str, Place::Unnamed);
+                        checker.check(module, id, &Ty::Str, ValueContext::Unnamed);
                     }
                     checker.paired_volume(module, &member.items);
                     match info.machine {

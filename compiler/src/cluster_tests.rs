@@ -4,8 +4,8 @@ use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
 use crate::codes;
 use crate::compile::{Findings, Step, load, step};
-use crate::given::hide_given;
 use crate::hir::{Program, TestDecl};
+use crate::input_values::hide_inputs;
 use crate::inputs::{Answer, Inputs, MAX_LOOKUP_ROUNDS};
 use crate::lookups::Lookup;
 use crate::report::Report;
@@ -54,7 +54,7 @@ pub fn run_tests<A: Into<Answer>>(
 ) -> TestRun {
     let mut report = Report::default();
     let (program, checked) = load(sources, root, &mut report);
-    hide_given(&program, sources, inputs);
+    hide_inputs(&program, sources, inputs);
     let findings = Findings::of(report);
     let tests = &program.module(0).tests;
     let mut run = TestRun { findings, outcomes: Vec::new(), declared: tests.len() };

@@ -11,10 +11,10 @@ use crate::check::{Checked, Checker};
 use crate::error_regions::{ErrorRegions, misplaced_text};
 use crate::eval::expand::Expanded;
 use crate::eval::{Evaluator, Mode, RecordedValues};
-use crate::given::{given_params, hide_given};
 use crate::hir::{Def, DefKind, DefRef, Item, Module, NameUse, Program, Target, TestDecl, TextSpan};
 use crate::index::Index;
-use crate::inputs::{GivenBy, Inputs};
+use crate::input_values::{hide_inputs, input_params};
+use crate::inputs::{InputSource, Inputs};
 use crate::lookups::{Lookup, missing_in_snapshot, name_of, needed, next_lookups, next_round, provider_of};
 use crate::lower::Lowering;
 use crate::report::Report;
@@ -68,7 +68,7 @@ pub struct ParameterValue {
     /// Its value.
     pub value: kit_graph::Value,
     /// Source of the value: a flag, a file or a variable. None for a default.
-    pub given: Option<GivenBy>,
+    pub given: Option<InputSource>,
 }
 
 /// The result of [`compile`].
@@ -145,8 +145,8 @@ pub(crate) fn evaluated(
 pub fn check_with(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Findings {
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
-    hide_given(&program, sources, inputs);
-    let params = given_params(&program, inputs, &mut report);
+    hide_inputs(&program, sources, inputs);
+    let params = input_params(&program, inputs, &mut report);
     let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, &params, Some(&inputs.answers));
     let expanded = evaluator.expand();
     let mut needed = needed(&evaluator, &expanded);
@@ -162,7 +162,7 @@ pub fn check_with(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Fin
 pub fn compile(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Step {
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
-    hide_given(&program, sources, inputs);
+    hide_inputs(&program, sources, inputs);
     step(&program, &checked, sources, report, inputs, None)
 }
 
@@ -175,7 +175,7 @@ pub(crate) fn step(
     inputs: &Inputs,
     test: Option<&TestDecl>,
 ) -> Step {
-    let params = given_params(program, inputs, &mut report);
+    let params = input_params(program, inputs, &mut report);
     // The first evaluation has no values of data sources. It finds errors of values that must not depend on them.
     let mut evaluator = Evaluator::new(program, checked, &mut report, Mode::Compile, &params, None);
     let expanded = evaluator.expand_with(test);
@@ -316,7 +316,7 @@ pub struct Identity {
 pub fn identify(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Identity {
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
-    let params = given_params(&program, inputs, &mut report);
+    let params = input_params(&program, inputs, &mut report);
     let mut evaluator = Evaluator::new(&program, &checked, &mut report, Mode::Check, &params, Some(&inputs.answers));
     let expanded = evaluator.cluster();
     let mut needed = needed(&evaluator, &expanded);

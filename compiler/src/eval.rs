@@ -66,7 +66,7 @@ pub(crate) enum Mode {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) enum GivenValue {
+pub(crate) enum InputValue {
     Known(Value),
     /// An expression of a parameter file.
     Written(u16, ExprId),
@@ -74,8 +74,8 @@ pub(crate) enum GivenValue {
 
 /// The value of a parameter.
 #[derive(Debug, Clone)]
-pub(crate) struct GivenParam {
-    pub(crate) value: GivenValue,
+pub(crate) struct ParamBinding {
+    pub(crate) value: InputValue,
     pub(crate) span: Span,
     pub(crate) parts: Option<Rc<Parts>>,
 }
@@ -89,7 +89,7 @@ pub(crate) enum Slot {
 
 /// The group that leads the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Leads {
+pub(crate) enum LeaderGroup {
     /// The `cluster` block is missing or has an error.
     #[default]
     Unknown,
@@ -105,7 +105,7 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) report: &'a mut Report,
     pub(crate) mode: Mode,
     /// Parameters by the index of their definition.
-    pub(crate) params: &'a BTreeMap<u32, GivenParam>,
+    pub(crate) params: &'a BTreeMap<u32, ParamBinding>,
     /// Answers of data sources by key. None in the first pass, which uses no data sources.
     pub(crate) answers: Option<&'a BTreeMap<String, Answer>>,
     /// Parameters of the current test, by the index of their definition.
@@ -142,7 +142,7 @@ pub(crate) struct Evaluator<'a> {
     at: Option<(u16, ExprId)>,
     /// The current module or instance.
     current: u16,
-    pub(crate) leads: Leads,
+    pub(crate) leads: LeaderGroup,
     /// The variables that each role uses, as bits by slot.
     used_by_role: BTreeMap<DefRef, u64>,
     /// Values that do not meet a rule of the standard library, and the first such rule.
@@ -173,7 +173,7 @@ impl<'a> Evaluator<'a> {
         checked: &'a Checked,
         report: &'a mut Report,
         mode: Mode,
-        params: &'a BTreeMap<u32, GivenParam>,
+        params: &'a BTreeMap<u32, ParamBinding>,
         answers: Option<&'a BTreeMap<String, Answer>>,
     ) -> Self {
         program.forget_instances();
@@ -204,7 +204,7 @@ impl<'a> Evaluator<'a> {
             frames: Vec::new(),
             at: None,
             current: 0,
-            leads: Leads::Unknown,
+            leads: LeaderGroup::Unknown,
             used_by_role: BTreeMap::new(),
             rejected: BTreeMap::new(),
             counted: None,

@@ -16,7 +16,7 @@ use rustc_hash::FxHashMap;
 
 pub use describe::{Known, Named, Seen, Shown, SymbolKind};
 pub use fields::{Access, Field};
-pub use groups::{GroupSeen, MemberSeen};
+pub use groups::{GroupDescription, MemberDescription};
 pub use names::Completed;
 pub use signatures::{Parameter, Signature};
 

@@ -50,14 +50,14 @@ pub struct ParamInput {
     /// The place of the value: in a flag, a file or a variable.
     pub span: Span,
     /// The kind of the source.
-    pub by: GivenBy,
+    pub by: InputSource,
     /// The places of the values in it.
     pub parts: Option<Rc<Parts>>,
 }
 
 /// The source of a parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum GivenBy {
+pub enum InputSource {
     /// A flag. Other users can read it in the process list, and it is in the shell history.
     Flag,
     /// An environment variable. It may be for another file.
@@ -142,7 +142,7 @@ impl Inputs {
         let name_span = span(0, name.len());
         let span = span(start, assignment.len());
         let parts = Parts::of_json(&assignment[start..], span);
-        self.param(name, ParamInput { value, name: name_span, span, by: GivenBy::Flag, parts });
+        self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Flag, parts });
         Ok(())
     }
 
@@ -152,7 +152,7 @@ impl Inputs {
         let value = ParamValue::Text(text.to_owned());
         let span = place(source, 0, text.len());
         let parts = Parts::of_json(text, span);
-        self.param(name, ParamInput { value, name: span, span, by: GivenBy::Variable, parts });
+        self.param(name, ParamInput { value, name: span, span, by: InputSource::Variable, parts });
     }
 
     /// Adds a secret parameter. Diagnostics have the text `shown` instead of the value.
@@ -161,7 +161,7 @@ impl Inputs {
         let span = place(source, 0, shown.len());
         let name_span = if shown.starts_with(name) { place(source, 0, name.len()) } else { span };
         let value = ParamValue::Text(text);
-        self.param(name, ParamInput { value, name: name_span, span, by: GivenBy::Secret, parts: None });
+        self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Secret, parts: None });
     }
 
     /// Adds a parameter of an earlier revision, unless it has a new value. `revision` is the name for diagnostics. Returns the source text
@@ -177,7 +177,7 @@ impl Inputs {
         let parts = Parts::of_json(&json, span);
         let name_span = place(source, 0, name.len());
         let value = ParamValue::Data(value);
-        self.param(name, ParamInput { value, name: name_span, span, by: GivenBy::Revision, parts });
+        self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Revision, parts });
         Some(source)
     }
 
@@ -192,7 +192,7 @@ impl Inputs {
                 continue;
             }
             let value = value.map_or(ParamValue::Refused, ParamValue::Data);
-            self.param(key, ParamInput { value, name, span, by: GivenBy::File { private }, parts });
+            self.param(key, ParamInput { value, name, span, by: InputSource::File { private }, parts });
         }
         if wrong.is_empty() { Ok(()) } else { Err(wrong) }
     }

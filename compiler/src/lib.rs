@@ -14,10 +14,10 @@ mod disclosure;
 mod error_regions;
 mod eval;
 mod examples;
-mod given;
 mod hir;
 mod incremental;
 mod index;
+mod input_values;
 mod inputs;
 mod json_object;
 mod json_spans;
@@ -46,10 +46,10 @@ pub use compile::{
 };
 pub use incremental::IncrementalCheck;
 pub use index::{
-    Access, Completed, Field, GroupSeen, Index, Known, MemberSeen, Named, Parameter, Seen, Shown, Signature, SymbolId,
-    SymbolKind, Use,
+    Access, Completed, Field, GroupDescription, Index, Known, MemberDescription, Named, Parameter, Seen, Shown,
+    Signature, SymbolId, SymbolKind, Use,
 };
-pub use inputs::{Answer, GivenBy, Inputs, MAX_LOOKUP_ROUNDS, ParamInput, ParamValue};
+pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamInput, ParamValue};
 pub use json_spans::Parts;
 pub use lookups::Lookup;
 pub use metadata::{Evaluation, MetadataKind, MetadataNode, MetadataParam, evaluate, metadata};

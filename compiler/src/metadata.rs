@@ -8,8 +8,8 @@ use crate::compile::{Findings, load, load_with};
 use crate::convert;
 use crate::eval::expand::Expanded;
 use crate::eval::{Evaluator, Mode};
-use crate::given::given_params;
 use crate::hir::{Binding, DefRef, MetaEntry, MetaKind, Program};
+use crate::input_values::input_params;
 use crate::inputs::Inputs;
 use crate::lookups::{Lookup, needed, next_lookups};
 use crate::report::Report;
@@ -125,7 +125,7 @@ pub enum Evaluation {
 pub fn evaluate(sources: &mut Sources, root: SourceId, inputs: &Inputs, name: &str) -> Evaluation {
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
-    let params = given_params(&program, inputs, &mut report);
+    let params = input_params(&program, inputs, &mut report);
     let found = program.names.find(name).and_then(|name| program.module(0).by_name.get(&name).copied());
     let (Some(Binding::Def(index)), false) = (found, report.has_errors()) else {
         return Evaluation::Failed(Findings::of(report));

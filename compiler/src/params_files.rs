@@ -11,7 +11,7 @@ use kit_lang::{Diagnostic, SourceId, Span};
 use crate::diagnostics;
 use crate::error_regions::ErrorRegions;
 use crate::hir::{DefKind, ExprId, ParamsFile, Program};
-use crate::inputs::{GivenBy, Inputs, ParamInput, ParamValue};
+use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::report::Report;
 use crate::resolve::resolve_values;
 use crate::sources::Sources;
@@ -23,7 +23,7 @@ impl Inputs {
         let parsed = sources.parse(source);
         for item in items(&parsed, source) {
             let value = if item.value.is_some() { ParamValue::InParamsFile } else { ParamValue::Unparsed };
-            let by = GivenBy::File { private };
+            let by = InputSource::File { private };
             let input =
                 ParamInput { value, name: item.name_span, span: item.value.unwrap_or(item.span), by, parts: None };
             // Of duplicates in a file, the first one counts.

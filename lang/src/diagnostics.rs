@@ -6,7 +6,7 @@ use crate::keywords::{KEYWORDS, KeywordClass};
 use crate::literal;
 use crate::plain_token;
 use crate::source::{SourceId, Span};
-use crate::syntax_error::{Expected, Place, Problem, SyntaxError};
+use crate::syntax_error::{ErrorContext, Expected, Problem, SyntaxError};
 use crate::syntax_kind::SyntaxKind;
 
 /// The maximum number of characters of the user's text in a message.
@@ -72,13 +72,13 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
         }
         Problem::Unexpected(place) => {
             let (code, what) = match place {
-                Place::File | Place::BelowDeclaration => (codes::EXPECTED_DECLARATION, "a declaration"),
-                Place::BeforeBlock => (codes::UNEXPECTED, "`{` on the same line"),
-                Place::Block => (codes::UNEXPECTED, "`name = value`"),
-                Place::List => (codes::UNEXPECTED, "a value or a closing bracket"),
-                Place::AfterItem => (codes::EXPECTED_SEPARATOR, "a new line"),
-                Place::Interpolation => (codes::UNEXPECTED, "`}`"),
-                Place::Yaml => (codes::EXPECTED_VALUE, "a value in brackets or braces"),
+                ErrorContext::File | ErrorContext::BelowDeclaration => (codes::EXPECTED_DECLARATION, "a declaration"),
+                ErrorContext::BeforeBlock => (codes::UNEXPECTED, "`{` on the same line"),
+                ErrorContext::Block => (codes::UNEXPECTED, "`name = value`"),
+                ErrorContext::List => (codes::UNEXPECTED, "a value or a closing bracket"),
+                ErrorContext::AfterItem => (codes::EXPECTED_SEPARATOR, "a new line"),
+                ErrorContext::Interpolation => (codes::UNEXPECTED, "`}`"),
+                ErrorContext::Yaml => (codes::EXPECTED_VALUE, "a value in brackets or braces"),
             };
             if own.starts_with([')', ']', '}']) {
                 let message = format!("{} closes no bracket", quoted(own));
@@ -89,18 +89,20 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 return Diagnostic { code, ..diagnostic.with_help(advice) };
             }
             match place {
-                Place::BeforeBlock if own == "(" => {
+                ErrorContext::BeforeBlock if own == "(" => {
                     diagnostic.with_help("parameters belong in the braces: `param name: type`")
                 }
-                Place::BeforeBlock if own == "=" => diagnostic,
-                Place::List if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
-                Place::AfterItem if own == "{" => {
+                ErrorContext::BeforeBlock if own == "=" => diagnostic,
+                ErrorContext::List if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
+                ErrorContext::AfterItem if own == "{" => {
                     diagnostic.with_help("names of types begin with an upper-case letter, such as `sim.Network { … }`")
                 }
-                Place::AfterItem if let Some(value) = unquoted_value(text, start) => {
+                ErrorContext::AfterItem if let Some(value) = unquoted_value(text, start) => {
                     diagnostic.with_help(format!("a string needs quotes: \"{value}\""))
                 }
-                Place::Yaml => diagnostic.with_help("a list is `name = [a, b]`, and a map is `name = { key = value }`"),
+                ErrorContext::Yaml => {
+                    diagnostic.with_help("a list is `name = [a, b]`, and a map is `name = { key = value }`")
+                }
                 _ => with_hint(diagnostic, text, start, end, span),
             }
         }

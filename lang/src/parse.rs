@@ -9,7 +9,7 @@ use crate::diagnostic::Diagnostic;
 use crate::diagnostics;
 use crate::merge_conflict;
 use crate::source::SourceId;
-use crate::syntax_error::{Expected, Place, Problem, SyntaxErrors};
+use crate::syntax_error::{ErrorContext, Expected, Problem, SyntaxErrors};
 use crate::syntax_kind::{SyntaxKind, SyntaxNode};
 use crate::tree_builder::{Part, TreeBuilder, unparsed};
 
@@ -185,14 +185,14 @@ fn part(rule: Rule) -> Option<Part> {
         Rule::missing_close => Part::MissingClose,
         Rule::missing_quote | Rule::missing_script_end => Part::MissingQuote,
 
-        Rule::unexpected_line => Part::Unexpected(Place::File),
-        Rule::unexpected_below => Part::Unexpected(Place::BelowDeclaration),
-        Rule::unexpected_head => Part::Unexpected(Place::BeforeBlock),
-        Rule::unexpected_item => Part::Unexpected(Place::Block),
-        Rule::unexpected_element => Part::Unexpected(Place::List),
-        Rule::unexpected_rest | Rule::unexpected_end => Part::Unexpected(Place::AfterItem),
-        Rule::unexpected_yaml => Part::Unexpected(Place::Yaml),
-        Rule::unexpected_in_text => Part::Unexpected(Place::Interpolation),
+        Rule::unexpected_line => Part::Unexpected(ErrorContext::File),
+        Rule::unexpected_below => Part::Unexpected(ErrorContext::BelowDeclaration),
+        Rule::unexpected_head => Part::Unexpected(ErrorContext::BeforeBlock),
+        Rule::unexpected_item => Part::Unexpected(ErrorContext::Block),
+        Rule::unexpected_element => Part::Unexpected(ErrorContext::List),
+        Rule::unexpected_rest | Rule::unexpected_end => Part::Unexpected(ErrorContext::AfterItem),
+        Rule::unexpected_yaml => Part::Unexpected(ErrorContext::Yaml),
+        Rule::unexpected_in_text => Part::Unexpected(ErrorContext::Interpolation),
         _ => return None,
     })
 }

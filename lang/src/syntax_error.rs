@@ -26,7 +26,7 @@ pub(crate) enum Expected {
 
 /// The context of unexpected text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Place {
+pub(crate) enum ErrorContext {
     /// Among the declarations of a file.
     File,
     /// Below a complete declaration.
@@ -49,7 +49,7 @@ pub(crate) enum Place {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Problem {
     Expected(Expected),
-    Unexpected(Place),
+    Unexpected(ErrorContext),
     /// The span is the opening bracket; the bracket should be closed before `end`.
     Unclosed {
         end: usize,

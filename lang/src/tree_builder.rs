@@ -11,7 +11,7 @@ use rustc_hash::FxHasher;
 use crate::diagnostic::MAX_DIAGNOSTICS;
 use crate::diagnostics::token_end;
 use crate::precedence::Precedence;
-use crate::syntax_error::{Expected, Place, Problem, SyntaxErrors};
+use crate::syntax_error::{ErrorContext, Expected, Problem, SyntaxErrors};
 use crate::syntax_kind::SyntaxKind;
 use crate::{literal, plain_token, string_escape};
 
@@ -50,7 +50,7 @@ pub(crate) enum Part {
     /// A missing closing quote, of zero width.
     MissingQuote,
     /// Unexpected text.
-    Unexpected(Place),
+    Unexpected(ErrorContext),
 }
 
 /// An open node.
@@ -230,7 +230,7 @@ impl<'text> TreeBuilder<'text> {
                 if let Some(condition) = &condition {
                     self.green.start_node_at(condition.checkpoint, SyntaxKind::IF.into());
                 } else if !self.parent_is(SyntaxKind::FOR) {
-                    self.report(Problem::Unexpected(Place::AfterItem), start, start + 1);
+                    self.report(Problem::Unexpected(ErrorContext::AfterItem), start, start + 1);
                 }
                 self.green.start_node(SyntaxKind::ELEMENT_BLOCK.into());
                 self.push(FrameKind::ElementBlock(condition.is_some()), start);
@@ -287,7 +287,7 @@ impl<'text> TreeBuilder<'text> {
                 self.plain_tokens(end);
                 self.close_frame();
                 let first = start + (self.text[start..end].len() - self.text[start..end].trim_start().len());
-                let follows_bracket = place == Place::BelowDeclaration && self.is_unbalanced;
+                let follows_bracket = place == ErrorContext::BelowDeclaration && self.is_unbalanced;
                 if !follows_bracket {
                     self.report(Problem::Unexpected(place), first, token_end(self.text, first).min(end));
                 }

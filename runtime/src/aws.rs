@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_aws::{AwsProvider, Program};
 use kit_graph::{Cluster, Instance, Secrets};
-use kit_model::{Address, BootDocument, BootFinding, ClusterUid, Generation, Now, Policy, Provider, Token};
+use kit_model::{Address, BootDocument, BootReport, ClusterUid, Generation, Now, Policy, Provider, Token};
 use kit_swarm::ManagerEngine;
 
 use crate::backend::ClusterBackend;
@@ -26,10 +26,10 @@ pub(crate) const PROVIDER: &str = kit_aws::PROVIDER;
 pub(crate) const KEPT: &str = "aws.json";
 
 /// Maximum size of this file. A provider has only a few fields.
-const MAX_KEPT_BYTES: usize = 64 * 1024;
+const MAX_SAVED_BYTES: usize = 64 * 1024;
 
 /// Error of requests to the Swarm.
-const NO_WAY: &str = "the Swarm is reachable only through a manager: add `--via ssh://USER@MANAGER`";
+const NOT_REACHABLE: &str = "the Swarm is reachable only through a manager: add `--via ssh://USER@MANAGER`";
 
 /// A cluster on EC2.
 pub(crate) struct AwsBackend {
@@ -54,7 +54,7 @@ impl AwsBackend {
         let path = clusters.join(file_name::of(cluster)).join(KEPT);
         let unreadable =
             |why: String| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()));
-        let bytes = atomic_file::read_limited(&path, MAX_KEPT_BYTES).map_err(|error| unreadable(error.to_string()))?;
+        let bytes = atomic_file::read_limited(&path, MAX_SAVED_BYTES).map_err(|error| unreadable(error.to_string()))?;
         let bytes = bytes.ok_or_else(|| unreadable("file not found".to_owned()))?;
         let provider: Instance = serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?;
         Self::at(cluster, &provider, clusters)
@@ -91,7 +91,7 @@ impl ClusterBackend for AwsBackend {
     }
 
     fn context_of(&self, _member: &Address) -> Context {
-        remote_manager::context(&self.cluster, self.provider(), NoWay)
+        remote_manager::context(&self.cluster, self.provider(), ApiOnlyMachine)
     }
 
     fn policy(&self) -> Policy {
@@ -102,18 +102,18 @@ impl ClusterBackend for AwsBackend {
         SystemClock.now()
     }
 
-    fn beginning(&self, revision: &Revision) -> Result<Revision, OperatorError> {
-        let Err(too_much) = self.can_be_told(revision) else { return Ok(revision.clone()) };
+    fn initial_revision(&self, revision: &Revision) -> Result<Revision, OperatorError> {
+        let Err(too_much) = self.check_user_data_size(revision) else { return Ok(revision.clone()) };
         let leaders = revision.of_leaders()?;
-        self.can_be_told(&leaders).map_err(|why| match leaders.spec.revision == revision.spec.revision {
+        self.check_user_data_size(&leaders).map_err(|why| match leaders.spec.revision == revision.spec.revision {
             true => cannot(&too_much),
             false => cannot(&format!("{why}, even with only the group of managers")),
         })?;
         Ok(leaders)
     }
 
-    async fn give_revision(&self, _seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
-        self.provider.give_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
+    async fn set_first_revision(&self, _seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
+        self.provider.set_first_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
         // The controller of the first manager creates the other machines, and needs the role for that.
         let ready = self.provider.ready_claim(&revision.spec).await;
         ready.map_err(|error| {
@@ -121,8 +121,8 @@ impl ClusterBackend for AwsBackend {
         })
     }
 
-    fn give_secrets(&self, secrets: Secrets) {
-        self.provider.give_secrets(secrets);
+    fn set_first_secrets(&self, secrets: Secrets) {
+        self.provider.set_first_secrets(secrets);
     }
 
     fn directory(&self) -> &Path {
@@ -155,39 +155,39 @@ pub fn release() -> Option<Program> {
 
 impl AwsBackend {
     /// Checks that a revision fits into the user data of the first manager.
-    fn can_be_told(&self, revision: &Revision) -> Result<(), String> {
+    fn check_user_data_size(&self, revision: &Revision) -> Result<(), String> {
         // As long as a real ID, and with more different characters, so that it compresses worse.
         let uid = ClusterUid::from("7dzf3k52-w86b-49xq-b3h5-0cpf8nv2ay17");
         let seed = revision.spec.seed().and_then(|seed| {
             let token = Token::of_generation(&uid, &seed.address, Generation(0));
             kit_planner::machine_request(&uid, &revision.spec, &seed.address, Generation(0), token)
         });
-        seed.map_or(Ok(()), |seed| self.provider.can_be_told(&seed, &revision.bytes))
+        seed.map_or(Ok(()), |seed| self.provider.check_user_data_size(&seed, &revision.bytes))
     }
 }
 
 /// A machine that is only visible through the AWS API.
 #[derive(Clone)]
-struct NoWay;
+struct ApiOnlyMachine;
 
 #[async_trait]
-impl Host for NoWay {
+impl Host for ApiOnlyMachine {
     async fn state(&self) -> HostState {
-        HostState::Down(NO_WAY.to_owned())
+        HostState::Down(NOT_REACHABLE.to_owned())
     }
 
     async fn boot_document(&self) -> Option<BootDocument> {
         None
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         Vec::new()
     }
 }
 
 #[async_trait]
-impl RemoteManager for NoWay {
+impl RemoteManager for ApiOnlyMachine {
     async fn manager(&self) -> Result<ManagerEngine, String> {
-        Err(NO_WAY.to_owned())
+        Err(NOT_REACHABLE.to_owned())
     }
 }

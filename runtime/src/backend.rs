@@ -35,13 +35,13 @@ pub trait ClusterBackend: Send + Sync {
     ///
     /// # Errors
     /// When it cannot be sent.
-    async fn give_revision(&self, seed: &Address, revision: &Revision) -> Result<(), OperatorError>;
+    async fn set_first_revision(&self, seed: &Address, revision: &Revision) -> Result<(), OperatorError>;
 
     /// Returns the revision to create the cluster with: `revision`, or the part of it that fits into the first machine's user data.
     ///
     /// # Errors
     /// When even that part is too large.
-    fn beginning(&self, revision: &Revision) -> Result<Revision, OperatorError> {
+    fn initial_revision(&self, revision: &Revision) -> Result<Revision, OperatorError> {
         Ok(revision.clone())
     }
 
@@ -55,7 +55,7 @@ pub trait ClusterBackend: Send + Sync {
 
     /// Returns the only member that can be reached from here, or `None` if all can. The status of other controllers is then
     /// available only on their own machines.
-    fn goes_through(&self) -> Option<&Address> {
+    fn only_reachable_member(&self) -> Option<&Address> {
         None
     }
 
@@ -72,12 +72,12 @@ pub trait ClusterBackend: Send + Sync {
 
     /// Returns true if the controller of `member` can run in this process.
     fn hosts(&self, member: &Address) -> bool {
-        self.goes_through().is_none_or(|only| only == member)
+        self.only_reachable_member().is_none_or(|only| only == member)
     }
 
     /// Returns true if some controllers write their status on other machines.
     fn has_remote_controllers(&self) -> bool {
-        self.goes_through().is_some()
+        self.only_reachable_member().is_some()
     }
 
     /// Reads the file `name` of `member`'s controller on another machine. Returns `None` if it does not exist or cannot be
@@ -85,7 +85,7 @@ pub trait ClusterBackend: Send + Sync {
     ///
     /// # Errors
     /// When it cannot be read, with the reason.
-    async fn file_elsewhere(&self, _member: &Address, _name: &str) -> Result<Option<Vec<u8>>, String> {
+    async fn remote_file(&self, _member: &Address, _name: &str) -> Result<Option<Vec<u8>>, String> {
         Ok(None)
     }
 
@@ -128,7 +128,7 @@ pub trait ClusterBackend: Send + Sync {
     }
 
     /// Returns true if controllers run on other machines and their files can be read.
-    fn looks_elsewhere(&self) -> bool {
+    fn has_remote_files(&self) -> bool {
         false
     }
 
@@ -144,19 +144,19 @@ pub trait ClusterBackend: Send + Sync {
     ///
     /// # Errors
     /// When the Swarm does not answer, or contains another key, which makes results computed with this one invalid.
-    async fn keep_swarm_key(&self, _key: &ClusterKey) -> Result<(), OperatorError> {
+    async fn store_swarm_key(&self, _key: &ClusterKey) -> Result<(), OperatorError> {
         Ok(())
     }
 
     /// Sends the first manager all secrets of the cluster, by fingerprint.
-    fn give_secrets(&self, _secrets: Secrets) {}
+    fn set_first_secrets(&self, _secrets: Secrets) {}
 
     /// Stores secrets in the cluster's Swarm, by fingerprint. Returns the ones in `needed` that are missing in both `secrets` and
     /// the Swarm.
     ///
     /// # Errors
     /// When the Swarm does not answer.
-    async fn keep_secrets(&self, _secrets: &Secrets, _needed: &[String]) -> Result<Vec<String>, OperatorError> {
+    async fn store_secrets(&self, _secrets: &Secrets, _needed: &[String]) -> Result<Vec<String>, OperatorError> {
         Ok(Vec::new())
     }
 

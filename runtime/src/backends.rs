@@ -16,7 +16,7 @@ use crate::ssh::SshBackend;
 use crate::{codes, docker, file_name, simulated, ssh};
 
 /// Supported providers.
-const SERVED: &[&str] = &[
+const SUPPORTED: &[&str] = &[
     simulated::PROVIDER,
     docker::PROVIDER,
     ssh::PROVIDER,
@@ -29,10 +29,10 @@ const SERVED: &[&str] = &[
 /// # Errors
 /// If it is not.
 pub fn serve(provider: &str) -> Result<(), OperatorError> {
-    if SERVED.contains(&provider) {
+    if SUPPORTED.contains(&provider) {
         return Ok(());
     }
-    Err(not_served(provider))
+    Err(unsupported_provider(provider))
 }
 
 /// Message of a build without EC2.
@@ -40,14 +40,14 @@ pub fn serve(provider: &str) -> Result<(), OperatorError> {
 pub const BUILT_WITHOUT_EC2: &str = "this kitc was built without EC2: install a release, or build it with `cargo install --locked --path . --features aws`";
 
 /// Error for an unsupported provider.
-pub(crate) fn not_served(provider: &str) -> OperatorError {
+pub(crate) fn unsupported_provider(provider: &str) -> OperatorError {
     #[cfg(not(feature = "aws"))]
     if provider == "aws.Provider" {
         return OperatorError::new(codes::PROVIDER_NOT_SERVED, BUILT_WITHOUT_EC2);
     }
     OperatorError::new(
         codes::PROVIDER_NOT_SERVED,
-        format!("provider {provider} is not supported; expected {}", SERVED.join(" or ")),
+        format!("provider {provider} is not supported; expected {}", SUPPORTED.join(" or ")),
     )
     .with_help("`kitc check` and `kitc compile` still work with this file")
 }
@@ -64,14 +64,14 @@ pub fn has_hosts(provider: &str) -> bool {
     provider == ssh::PROVIDER
 }
 
-/// Returns the backend of the cluster of `graph`, as [`make_site`] does, but creates nothing. None for a simulated cluster that does not exist.
+/// Returns the backend of the cluster of `graph`, as [`create_backend`] does, but creates nothing. None for a simulated cluster that does not exist.
 ///
 /// # Errors
-/// As [`make_site`].
+/// As [`create_backend`].
 pub fn backend_of(graph: &Graph, clusters: &Path) -> Result<Option<Arc<dyn ClusterBackend>>, OperatorError> {
     match graph.cluster.provider.kind.as_str() {
         ssh::PROVIDER => Ok(Some(Arc::new(SshBackend::of(graph, clusters)?))),
-        _ => site_of(&graph.cluster, clusters),
+        _ => backend_of_provider(&graph.cluster, clusters),
     }
 }
 
@@ -85,8 +85,11 @@ pub fn has_other_hosts(graph: &Graph, clusters: &Path) -> bool {
 /// Like [`backend_of`], without the graph. None also for hosts, unless this machine has applied their cluster.
 ///
 /// # Errors
-/// As [`make_site`].
-pub fn site_of(cluster: &Cluster, clusters: &Path) -> Result<Option<Arc<dyn ClusterBackend>>, OperatorError> {
+/// As [`create_backend`].
+pub fn backend_of_provider(
+    cluster: &Cluster,
+    clusters: &Path,
+) -> Result<Option<Arc<dyn ClusterBackend>>, OperatorError> {
     match cluster.provider.kind.as_str() {
         // Only Docker knows whether the cluster exists.
         docker::PROVIDER => Ok(Some(Arc::new(DockerBackend::of(cluster, clusters)?))),
@@ -99,7 +102,7 @@ pub fn site_of(cluster: &Cluster, clusters: &Path) -> Result<Option<Arc<dyn Clus
             Ok(Some(Arc::new(SshBackend::kept(&cluster.name, clusters)?)))
         }
         simulated::PROVIDER | ssh::PROVIDER => Ok(None),
-        other => Err(not_served(other)),
+        other => Err(unsupported_provider(other)),
     }
 }
 
@@ -107,7 +110,7 @@ pub fn site_of(cluster: &Cluster, clusters: &Path) -> Result<Option<Arc<dyn Clus
 ///
 /// # Errors
 /// If the provider is not supported, or has a wrong field.
-pub fn make_site(graph: &Graph, clusters: &Path) -> Result<Arc<dyn ClusterBackend>, OperatorError> {
+pub fn create_backend(graph: &Graph, clusters: &Path) -> Result<Arc<dyn ClusterBackend>, OperatorError> {
     let provider = &graph.cluster.provider;
     serve(&provider.kind)?;
     if provider.kind == docker::PROVIDER {
@@ -133,8 +136,8 @@ pub fn make_site(graph: &Graph, clusters: &Path) -> Result<Arc<dyn ClusterBacken
 ///
 /// # Errors
 /// If there is none, there are several, or its files cannot be read.
-pub fn find_site(cluster: Option<&str>, clusters: &Path) -> Result<Arc<dyn ClusterBackend>, OperatorError> {
-    let (name, kind) = named(cluster, clusters, kept_in(clusters)?)?;
+pub fn find_backend(cluster: Option<&str>, clusters: &Path) -> Result<Arc<dyn ClusterBackend>, OperatorError> {
+    let (name, kind) = named(cluster, clusters, clusters_in(clusters)?)?;
     Ok(match kind {
         Kind::Simulated => Arc::new(simulated::kept(&name, clusters)?),
         Kind::Ssh => Arc::new(SshBackend::kept(&name, clusters)?),
@@ -147,9 +150,9 @@ pub fn find_site(cluster: Option<&str>, clusters: &Path) -> Result<Arc<dyn Clust
 /// Returns the simulated cluster with this name, or the only one.
 ///
 /// # Errors
-/// As [`find_site`].
+/// As [`find_backend`].
 pub fn find_simulated(cluster: Option<&str>, clusters: &Path) -> Result<SimulatedBackend, OperatorError> {
-    let kept = kept_in(clusters)?.into_iter().filter(|(_, kind)| kind.is_simulated()).collect();
+    let kept = clusters_in(clusters)?.into_iter().filter(|(_, kind)| kind.is_simulated()).collect();
     simulated::kept(&named(cluster, clusters, kept)?.0, clusters)
 }
 
@@ -191,7 +194,7 @@ pub fn directory_of(cluster: &str, clusters: &Path) -> PathBuf {
 }
 
 /// Returns the clusters in `clusters`, by name.
-fn kept_in(clusters: &Path) -> Result<Vec<(String, Kind)>, OperatorError> {
+fn clusters_in(clusters: &Path) -> Result<Vec<(String, Kind)>, OperatorError> {
     let entries = match fs::read_dir(clusters) {
         Ok(entries) => entries,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
@@ -243,8 +246,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_provider_that_nobody_serves_is_refused_with_those_that_are() {
-        for served in SERVED {
+    fn unsupported_provider_lists_the_supported_ones() {
+        for served in SUPPORTED {
             assert!(serve(served).is_ok(), "{served}");
         }
         let error = serve("azure.Provider").unwrap_err();

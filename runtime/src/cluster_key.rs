@@ -34,7 +34,7 @@ pub fn new_key() -> Result<ClusterKey, OperatorError> {
 ///
 /// # Errors
 /// If it cannot be written, or the cluster has another one by now: then all fingerprints with this one are invalid.
-pub fn keep_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<(), OperatorError> {
+pub fn store_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<(), OperatorError> {
     let path = path_of(cluster, clouds);
     let unwritten =
         |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()));
@@ -78,9 +78,9 @@ mod tests {
         let clouds = tempfile::tempdir().unwrap();
         assert!(key_of("demo", clouds.path()).unwrap().is_none());
         let (key, other) = (new_key().unwrap(), new_key().unwrap());
-        keep_key("demo", clouds.path(), &key).unwrap();
-        keep_key("demo", clouds.path(), &key).unwrap();
-        let refused = keep_key("demo", clouds.path(), &other).unwrap_err();
+        store_key("demo", clouds.path(), &key).unwrap();
+        store_key("demo", clouds.path(), &key).unwrap();
+        let refused = store_key("demo", clouds.path(), &other).unwrap_err();
         assert!(refused.message.contains("another process"), "{}", refused.message);
         assert_eq!(key_of("demo", clouds.path()).unwrap().unwrap().expose(), key.expose());
         let path = clouds.path().join("demo/key");

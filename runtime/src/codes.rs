@@ -51,7 +51,7 @@ codes! {
     NOT_UPGRADED = "KIT8026", "kitc was not upgraded on a manager";
     HOST_REFUSED = "KIT8027", "a host cannot be set up";
     MANAGERS_LOST = "KIT8028", "too few managers are left for a quorum";
-    NO_WAY = "KIT8030", "cannot connect to the manager";
+    NOT_REACHABLE = "KIT8030", "cannot connect to the manager";
     NOT_A_MANAGER = "KIT8031", "this Docker Engine is not a manager of a cluster";
     NO_IMAGE = "KIT8032", "image not available";
     BAD_BOOT_DOCUMENT = "KIT8040", "the boot document cannot be used";
@@ -76,7 +76,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_page_begins_with_its_code_and_title_and_says_something() {
+    fn each_page_has_its_code_title_and_text() {
         for info in CODES {
             let heading = format!("# {}: {}\n", info.code, info.title);
             assert!(info.page.starts_with(&heading), "the page of {} does not begin with {heading:?}", info.code);

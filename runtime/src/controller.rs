@@ -12,7 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_graph::Graph;
 use kit_model::{
-    Action, Address, Authority, BootDocument, BootFinding, BootId, Call, ClusterClaim, ClusterState, ClusterUid,
+    Action, Address, Authority, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid,
     CommitResult, ControllerIdentity, Effect, EffectId, Event, Inventory, LeaderDetector, Leadership, Level,
     MachineRequest, Now, Observation, Outcome, Policy, Provider, Report, RevisionId, Spec, SpecStore, StateError,
     StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
@@ -56,7 +56,7 @@ pub enum ControllerExit {
     /// Stopped by its process.
     Stopped,
     /// Another process on this machine runs the member's controller.
-    RunsElsewhere,
+    AlreadyRunning,
 }
 
 /// Behavior of a controller if another process runs its member's controller.
@@ -83,7 +83,7 @@ impl Controller {
         let _lock = loop {
             match self.state.lock()? {
                 Some(lock) => break lock,
-                None if if_running == IfRunning::Exit => return Ok(ControllerExit::RunsElsewhere),
+                None if if_running == IfRunning::Exit => return Ok(ControllerExit::AlreadyRunning),
                 None if pause(POLL_INTERVAL, &mut stop).await.is_break() => return Ok(ControllerExit::Stopped),
                 None => {}
             }
@@ -92,7 +92,7 @@ impl Controller {
         let log = Arc::new(EventLog::in_directory(controller.state.path()));
         let mut restart_after = RESTART_AFTER.0;
         // A machine that never ran is not reported as down.
-        let mut said_down = true;
+        let mut reported_down = true;
         loop {
             let boot_id = match controller.machine().await {
                 HostState::Running(boot_id) => boot_id,
@@ -103,9 +103,9 @@ impl Controller {
                     continue;
                 }
                 HostState::Down(why) => {
-                    if !said_down {
-                        said_down = true;
-                        controller.tell(&log, report(Level::Info, "machine-down", format!("machine is down: {why}")));
+                    if !reported_down {
+                        reported_down = true;
+                        controller.emit(&log, report(Level::Info, "machine-down", format!("machine is down: {why}")));
                     }
                     if pause(POLL_INTERVAL, &mut stop).await.is_break() {
                         return Ok(ControllerExit::Stopped);
@@ -113,8 +113,8 @@ impl Controller {
                     continue;
                 }
             };
-            said_down = false;
-            controller.tell(&log, report(Level::Info, "started", "machine is running"));
+            reported_down = false;
+            controller.emit(&log, report(Level::Info, "started", "machine is running"));
             // In a task of its own, so that a panic ends the work of this boot and not the process.
             let span = info_span!("controller", member = controller.member.as_str());
             let work = Arc::clone(&controller).work(boot_id, Arc::clone(&log), stop.clone());
@@ -128,7 +128,7 @@ impl Controller {
                         panic_message(error),
                         restart_after.as_secs()
                     );
-                    controller.tell(&log, report(Level::Error, "restart", message));
+                    controller.emit(&log, report(Level::Error, "restart", message));
                     if pause(restart_after, &mut stop).await.is_break() {
                         return Ok(ControllerExit::Stopped);
                     }
@@ -148,36 +148,36 @@ impl Controller {
     async fn work(self: Arc<Self>, boot_id: BootId, log: Arc<EventLog>, mut stop: watch::Receiver<bool>) -> BootEnd {
         let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
         // After a timeout, the cluster's ID comes from the cluster state.
-        let told = timeout(time_limit, self.context.host.boot_document()).await.unwrap_or_default();
+        let document = timeout(time_limit, self.context.host.boot_document()).await.unwrap_or_default();
         // The cache may be that of an earlier cluster with the same name.
-        let ours = |uid: &ClusterUid| told.as_ref().is_none_or(|told| told.uid == *uid);
-        let of_use = |cluster_state: &ClusterState| {
-            told.as_ref().is_none_or(|told| kit_planner::may_restore(told, cluster_state))
+        let ours = |uid: &ClusterUid| document.as_ref().is_none_or(|document| document.uid == *uid);
+        let is_restorable = |cluster_state: &ClusterState| {
+            document.as_ref().is_none_or(|document| kit_planner::may_restore(document, cluster_state))
         };
         let cached = self
             .state
             .cached_state()
-            .filter(|cluster_state| ours(&cluster_state.value.uid) && of_use(&cluster_state.value));
-        let uid = told
+            .filter(|cluster_state| ours(&cluster_state.value.uid) && is_restorable(&cluster_state.value));
+        let uid = document
             .as_ref()
-            .map(|told| &told.uid)
+            .map(|document| &document.uid)
             .or(cached.as_ref().map(|cluster_state| &cluster_state.value.uid))
             .cloned();
         let executor =
             Arc::new(Executor::new(self.context.clone(), Arc::clone(&self.state), self.policy.clone(), uid.clone()));
         let identity = ControllerIdentity { member: self.member.clone(), boot_id: boot_id.clone(), uid };
         let mut reconciler = Reconciler::new(identity, self.policy.clone());
-        if let Some(told) = told.filter(|told| told.seed) {
-            reconciler = reconciler.with_first_revision(told.revision);
+        if let Some(document) = document.filter(|document| document.seed) {
+            reconciler = reconciler.with_first_revision(document.revision);
         }
         if let Some(cluster_state) = cached
             && let Ok(spec) = executor.cached_spec(&cluster_state.value.revision).await
         {
             reconciler.restore(cluster_state, spec, self.context.clock.now());
         }
-        let mut shown = StatusFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
+        let mut status_file = StatusFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
         let mut memory = MemoryFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
-        let mut under_way = UnderWay::default();
+        let mut effects_running = RunningEffects::default();
         let mut wake_ms = None;
         let mut next = Some(Event::Tick);
         loop {
@@ -190,7 +190,7 @@ impl Controller {
                     tokio::select! {
                         biased;
                         () = stopped(&mut stop) => return BootEnd::Stopped,
-                        Some(event) = under_way.next() => Some(event),
+                        Some(event) = effects_running.next() => Some(event),
                         () = sleep(nap) => {
                             let due = wake_ms.is_some_and(|due| due <= self.context.clock.now().boot_ms);
                             due.then(|| {
@@ -218,7 +218,7 @@ impl Controller {
             }
             let Some(event) = event else {
                 // Writes the status that was skipped because the last one was recent.
-                shown.show(&reconciler, self.context.clock.now());
+                status_file.show(&reconciler, self.context.clock.now());
                 continue;
             };
             let reconcile = info_span!("reconcile", trigger = trigger(&event));
@@ -228,18 +228,18 @@ impl Controller {
             executor.publish(reconciler.lease_guard());
             for effect in effects {
                 match effect {
-                    Effect::Report(report) => self.tell(&log, report),
+                    Effect::Report(report) => self.emit(&log, report),
                     Effect::WakeAt { boot_ms } => wake_ms = Some(boot_ms),
-                    effect => reconcile.in_scope(|| under_way.begin(&executor, effect)),
+                    effect => reconcile.in_scope(|| effects_running.begin(&executor, effect)),
                 }
             }
             let now = self.context.clock.now();
-            shown.show(&reconciler, now);
+            status_file.show(&reconciler, now);
             memory.show(&reconciler, now);
         }
     }
 
-    fn tell(&self, log: &EventLog, report: Report) {
+    fn emit(&self, log: &EventLog, report: Report) {
         let record = EventRecord::new(self.context.clock.now().wall_ms, Some(self.member.clone()), report);
         if record.report.level > Level::Debug {
             log.event(&record);
@@ -250,17 +250,17 @@ impl Controller {
 
 /// Running effects, each in a task.
 #[derive(Default)]
-struct UnderWay {
+struct RunningEffects {
     tasks: JoinSet<Event>,
     /// The event for the reconciler if a task panics: the result is unknown.
-    if_it_dies: BTreeMap<String, Event>,
+    on_panic: BTreeMap<String, Event>,
 }
 
-impl UnderWay {
+impl RunningEffects {
     fn begin(&mut self, executor: &Arc<Executor>, effect: Effect) {
         let executor = Arc::clone(executor);
         let died = || "kitc crashed because of a bug".to_owned();
-        let (task, if_it_dies) = match effect {
+        let (task, on_panic) = match effect {
             Effect::Observe { id, full } => {
                 let begun = executor.now();
                 (
@@ -299,17 +299,17 @@ impl UnderWay {
             // The caller executes these at once.
             Effect::Report(_) | Effect::WakeAt { .. } => return,
         };
-        self.if_it_dies.insert(key(task.id()), if_it_dies);
+        self.on_panic.insert(key(task.id()), on_panic);
     }
 
     /// Waits for the next result. None if no effect is running.
     async fn next(&mut self) -> Option<Event> {
         match self.tasks.join_next_with_id().await? {
             Ok((id, event)) => {
-                self.if_it_dies.remove(&key(id));
+                self.on_panic.remove(&key(id));
                 Some(event)
             }
-            Err(error) => self.if_it_dies.remove(&key(error.id())),
+            Err(error) => self.on_panic.remove(&key(error.id())),
         }
     }
 }
@@ -368,7 +368,7 @@ pub trait Host: Send + Sync {
     async fn boot_document(&self) -> Option<BootDocument>;
 
     /// Returns the boot reports of other machines that this machine has received.
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)>;
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)>;
 }
 
 /// State of a controller's machine.
@@ -451,7 +451,7 @@ impl Executor {
             state_unreadable: None,
             inventory: full.then(|| Err(why.to_owned())),
             swarm: full.then(|| Err(why.to_owned())),
-            boot_findings: Vec::new(),
+            boot_reports: Vec::new(),
             cluster_claim: None,
         }
     }
@@ -486,7 +486,7 @@ impl Executor {
         if let Ok(Some(cluster_state)) = &read {
             self.remember(cluster_state);
         }
-        let boot_findings = timeout(time_limit, self.context.host.boot_findings()).await.unwrap_or_default();
+        let boot_reports = timeout(time_limit, self.context.host.boot_reports()).await.unwrap_or_default();
         let mut observation = Observation {
             begun,
             leadership,
@@ -494,7 +494,7 @@ impl Executor {
             state_unreadable,
             inventory: None,
             swarm: None,
-            boot_findings,
+            boot_reports,
             cluster_claim: None,
         };
         if full {

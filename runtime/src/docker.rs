@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
-use kit_docker::{DockerProvider, EngineProxy, Standing};
+use kit_docker::{DockerProvider, EngineProxy, MachineStatus};
 use kit_graph::{Cluster, ClusterKey, Instance, Secrets, Value};
-use kit_model::{Address, BootDocument, BootFinding, BootId, Now, Policy, Provider, StoreError};
+use kit_model::{Address, BootDocument, BootId, BootReport, Now, Policy, Provider, StoreError};
 use kit_swarm::{Engine, ManagerEngine};
 use tempfile::TempDir;
 
@@ -15,7 +15,7 @@ use crate::backend::ClusterBackend;
 use crate::clock::{Clock as _, SystemClock};
 use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
-use crate::machine::kept_at;
+use crate::machine::controller_file_path;
 use crate::operator::{Progress, Revision};
 use crate::own_program::{INSTALL, KITC, OWN_PROGRAM};
 use crate::providers::default_socket;
@@ -29,7 +29,7 @@ pub(crate) const PROVIDER: &str = kit_docker::PROVIDER;
 pub(crate) const KEPT: &str = "docker.json";
 
 /// Maximum size of this file. A provider has only a few fields.
-const MAX_KEPT_BYTES: usize = 64 * 1024;
+const MAX_SAVED_BYTES: usize = 64 * 1024;
 
 /// A cluster on a Docker Engine.
 pub(crate) struct DockerBackend {
@@ -59,7 +59,7 @@ impl DockerBackend {
         let path = clusters.join(file_name::of(cluster)).join(KEPT);
         let unreadable =
             |why: String| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()));
-        let bytes = atomic_file::read_limited(&path, MAX_KEPT_BYTES).map_err(|error| unreadable(error.to_string()))?;
+        let bytes = atomic_file::read_limited(&path, MAX_SAVED_BYTES).map_err(|error| unreadable(error.to_string()))?;
         let bytes = bytes.ok_or_else(|| unreadable("file not found".to_owned()))?;
         let provider: Instance = serde_json::from_slice(&bytes).map_err(|error| unreadable(error.to_string()))?;
         Self::at(cluster, &provider, clusters)
@@ -145,8 +145,8 @@ impl ClusterBackend for DockerBackend {
         SystemClock.now()
     }
 
-    async fn give_revision(&self, _seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
-        self.provider.give_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
+    async fn set_first_revision(&self, _seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
+        self.provider.set_first_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
         Ok(())
     }
 
@@ -181,17 +181,17 @@ impl ClusterBackend for DockerBackend {
         Ok(key.flatten())
     }
 
-    async fn keep_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
-        let is_kept = self.of_a_manager(|manager| async move { manager.keep_key(key).await }).await?;
+    async fn store_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
+        let is_kept = self.of_a_manager(|manager| async move { manager.store_key(key).await }).await?;
         remote_manager::check_key(&self.cluster, is_kept)
     }
 
-    fn give_secrets(&self, secrets: Secrets) {
-        self.provider.give_secrets(secrets);
+    fn set_first_secrets(&self, secrets: Secrets) {
+        self.provider.set_first_secrets(secrets);
     }
 
-    async fn keep_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, OperatorError> {
-        let missing = self.of_a_manager(|manager| async move { manager.keep_secrets(secrets, needed).await }).await?;
+    async fn store_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, OperatorError> {
+        let missing = self.of_a_manager(|manager| async move { manager.store_secrets(secrets, needed).await }).await?;
         Ok(missing.unwrap_or_default())
     }
 
@@ -204,12 +204,12 @@ impl ClusterBackend for DockerBackend {
         true
     }
 
-    fn looks_elsewhere(&self) -> bool {
+    fn has_remote_files(&self) -> bool {
         true
     }
 
-    async fn file_elsewhere(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
-        self.provider.file_of(&self.cluster, member, &kept_at(member, name)).await
+    async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
+        self.provider.file_of(&self.cluster, member, &controller_file_path(member, name)).await
     }
 
     async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
@@ -247,22 +247,22 @@ impl RemoteManager for MachineOfMember {
 impl Host for MachineOfMember {
     async fn state(&self) -> HostState {
         match self.provider.machine_of(&self.cluster, &self.member).await {
-            Ok(Standing::Running { machine, since, .. }) => {
+            Ok(MachineStatus::Running { machine, since, .. }) => {
                 HostState::Running(BootId::new(format!("{machine} since {since}")))
             }
-            Ok(Standing::Frozen) => HostState::Frozen,
-            Ok(Standing::Down(why)) | Err(why) => HostState::Down(why),
+            Ok(MachineStatus::Frozen) => HostState::Frozen,
+            Ok(MachineStatus::Down(why)) | Err(why) => HostState::Down(why),
         }
     }
 
     async fn boot_document(&self) -> Option<BootDocument> {
         match self.provider.machine_of(&self.cluster, &self.member).await {
-            Ok(Standing::Running { boot, .. }) => boot.map(|boot| *boot),
+            Ok(MachineStatus::Running { boot, .. }) => boot.map(|boot| *boot),
             _ => None,
         }
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         // Machines report them to the controllers.
         Vec::new()
     }
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn a_way_that_ended_with_its_event_loop_is_opened_anew() {
+    fn proxy_reopens_after_its_runtime_ended() {
         let provider = Instance { kind: PROVIDER.to_owned(), properties: Properties::new() };
         let backend = DockerBackend::at("demo", &provider, Path::new("nowhere")).unwrap();
         let members = ["managers.m1", "managers.m2"].map(Address::from);

@@ -305,7 +305,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_damaged_byte_of_a_head_is_noticed_and_the_file_named() {
+    async fn damaged_state_file_is_an_error_with_its_path() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
         committed(store.create_state(&cluster_state("a")).await);
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_newer_head_is_told_from_a_damaged_one() {
+    async fn newer_state_format_is_not_called_damaged() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
         let newer = envelope("kit-head", "7", br#"{"format":99,"new":true}"#);
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_revision_never_changes_and_comes_back_as_it_was() {
+    async fn revision_is_immutable() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
         let names = ["sha256:00ff", "r 1/../x", ".hidden", "ü"].map(RevisionId::new);
@@ -358,7 +358,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_revision_that_is_put_again_is_as_good_as_new() {
+    async fn revision_stored_again_counts_as_new() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
         let old = SystemTime::now() - 2 * PRUNE_AFTER;
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_cache_without_a_head_is_pruned_by_what_the_cached_head_names() {
+    async fn cache_keeps_revisions_of_the_cached_state() {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path()).unwrap();
         let names: Vec<RevisionId> = (0..14).map(|number| RevisionId::new(format!("r{number:02}"))).collect();

@@ -43,12 +43,12 @@ pub use backend::ClusterBackend;
 #[cfg(not(feature = "aws"))]
 pub use backends::BUILT_WITHOUT_EC2;
 pub use backends::{
-    backend_of, directory_of, find_simulated, find_site, has_hosts, has_other_hosts, is_simulated, make_site, serve,
-    site_of,
+    backend_of, backend_of_provider, create_backend, directory_of, find_backend, find_simulated, has_hosts,
+    has_other_hosts, is_simulated, serve,
 };
-pub use boot::{BootPlaces, Booted, REPLICA_LISTENS, boot_machine, manager_state, report_rebalance, run_service};
+pub use boot::{BootPaths, Booted, CONTROLLER_LISTENS, boot_machine, manager_state, report_rebalance, run_service};
 pub use clock::{Clock, SystemClock, boot_id};
-pub use cluster_key::{keep_key, key_of, new_key};
+pub use cluster_key::{key_of, new_key, store_key};
 pub use codes::{CODES, ErrorPage, code_of};
 pub use controller::{Context, Host, HostState};
 pub use controller::{Controller, ControllerExit, IfRunning};
@@ -61,16 +61,16 @@ pub use kit_planner::Resume;
 pub use kit_swarm::{Engine, engine_socket};
 pub use local_controllers::ControllerSet;
 pub use machine::{BOOT_DOCUMENT, ENGINE_STATE, MANAGER_DIRECTORY, ThisMachine, boot_document_at};
-pub use manager_backend::{MakeProvider, ManagerBackend, Through};
+pub use manager_backend::{EngineLocation, ManagerBackend, ProviderFactory};
 pub use operator::{
-    AutoscaleReport, Begun, Brought, Change, ChangeKind, Changed, ChangedValue, ClusterView, ConditionGroup,
-    ConditionReport, ControllerReport, ControllerStatus, Destroyed, Destruction, DryRun, Health, HistoryEntry,
-    MachineReport, MemberReport, MemberState, NodeReport, Operator, Over, PlannedChange, PlannedStep, Progress, Quorum,
-    QuorumForecast, Reached, Recovered, Recovery, Refusal, Report, ResourceReport, Revision, Row, VolumeReport,
-    random_uid,
+    AutoscaleReport, Bootstrapped, Change, ChangeKind, Changed, ChangedValue, ClusterView, ConditionGroup,
+    ConditionReport, ControllerReport, ControllerStatus, CopiedFiles, DestroyOutcome, DestroyPlan, Destroyed, DryRun,
+    Health, HistoryEntry, MachineReport, MemberReport, MemberState, NodeReport, Operator, PlannedChange, PlannedStep,
+    Progress, Quorum, QuorumForecast, Reached, Recovered, Recovery, Refusal, Report, ResourceReport, Revision, Row,
+    VolumeReport, random_uid,
 };
 pub use own_program::{OWN_PROGRAM, is_replaced, own_sha256};
-pub use providers::{ReachedFrom, provider_of};
+pub use providers::{ProviderAccess, provider_of};
 pub use services::{SERVICES_SOCKET, Supervision, supervise};
 pub use simulated::{MAX_PACE, SimulatedBackend, check_pace, set_pace};
 pub use ssh::{FoundNode, FoundSwarm, inspect_swarm, release_hosts, serve_host};

@@ -6,13 +6,13 @@ use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
 use kit_graph::{Graph, sha256_hex};
-use kit_model::{Address, BootDocument, BootFinding, BootId, RevisionId};
+use kit_model::{Address, BootDocument, BootId, BootReport, RevisionId};
 
 use crate::clock::boot_id;
 use crate::controller::{Host, HostState};
 use crate::error::OperatorError;
 use crate::file_store::MAX_REVISION_BYTES;
-use crate::join_service::Findings;
+use crate::join_service::BootReports;
 use crate::{atomic_file, codes};
 
 /// Path of a machine's boot document.
@@ -25,7 +25,7 @@ pub const ENGINE_STATE: &str = "/var/lib/docker";
 pub const MANAGER_DIRECTORY: &str = "/var/lib/docker/kit";
 
 /// Returns the path of the file `name` of the controller of `member`, on its own machine.
-pub(crate) fn kept_at(member: &Address, name: &str) -> String {
+pub(crate) fn controller_file_path(member: &Address, name: &str) -> String {
     format!("{MANAGER_DIRECTORY}/members/{member}/{name}")
 }
 
@@ -43,21 +43,21 @@ const PARAMETERS: &str = "parameters";
 pub struct ThisMachine {
     document: PathBuf,
     /// Boot errors that other machines reported to this one.
-    findings: Findings,
+    findings: BootReports,
 }
 
 impl ThisMachine {
     /// Returns the machine on which this process runs, with its boot document at `document`.
     #[must_use]
     pub fn new(document: impl Into<PathBuf>) -> Self {
-        Self { document: document.into(), findings: Findings::default() }
+        Self { document: document.into(), findings: BootReports::default() }
     }
 
     /// Returns the boot document.
     ///
     /// # Errors
     /// If Kit did not create this machine, or the document cannot be read.
-    pub fn made_as(&self) -> Result<BootDocument, OperatorError> {
+    pub fn read_boot_document(&self) -> Result<BootDocument, OperatorError> {
         let path = self.document.display();
         match boot_document_at(&self.document) {
             Ok(Some(document)) => Ok(document),
@@ -70,12 +70,12 @@ impl ThisMachine {
     }
 
     /// Returns the errors of machines that did not start Docker.
-    pub(crate) const fn findings(&self) -> &Findings {
+    pub(crate) const fn findings(&self) -> &BootReports {
         &self.findings
     }
 
     /// Returns the first revision from the boot files, if it is `revision`.
-    pub(crate) fn given_revision(&self, revision: &RevisionId) -> Option<Graph> {
+    pub(crate) fn boot_revision(&self, revision: &RevisionId) -> Option<Graph> {
         first_revision(&self.document).ok().filter(|graph| graph.hash == revision.as_str())
     }
 }
@@ -116,7 +116,7 @@ impl Host for ThisMachine {
         boot_document_at(&self.document).ok()?
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         // Each machine that does not start Docker reports that to the Swarm leader.
         self.findings.all()
     }
@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_start_of_a_process_is_read_whatever_its_name_is() {
+    fn process_start_is_read_for_any_name() {
         let stat = "1 (a) b) (c) S 0 1 1 0 -1 4194560 1 2 3 4 5 6 7 8 20 0 1 0 9876 1000 2";
         assert_eq!(start_of(stat), Some(9876));
         assert_eq!(start_of("1 (tini) S 0"), None);
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn a_boot_document_is_read_or_refused() {
+    fn boot_document_is_read_or_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("boot.json");
         assert!(boot_document_at(&path).unwrap().is_none());

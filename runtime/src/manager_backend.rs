@@ -10,7 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use kit_graph::{ClusterKey, Graph, Secrets};
 use kit_model::{
-    Address, BootDocument, BootFinding, BootId, Call, ClusterClaim, ClusterUid, Inventory, LeaderDetector, Leadership,
+    Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterUid, Inventory, LeaderDetector, Leadership,
     Now, Outcome, Policy, Provider, ProviderError, RevisionId, Spec, SpecStore as _, StoreError,
 };
 use kit_swarm::{Engine, ManagerEngine};
@@ -21,9 +21,9 @@ use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
 use crate::event_log::{EventLog, EventSink};
 use crate::join_service::{EventReporter, JoinService};
-use crate::machine::{ENGINE_STATE, ThisMachine, kept_at};
+use crate::machine::{ENGINE_STATE, ThisMachine, controller_file_path};
 use crate::operator::Revision;
-use crate::providers::ReachedFrom;
+use crate::providers::ProviderAccess;
 use crate::ssh_tunnel::SshTunnel;
 use crate::state_directory::StateDirectory;
 use crate::{codes, file_name, services};
@@ -32,7 +32,7 @@ use crate::{codes, file_name, services};
 const DOCKER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Creates the provider of a graph for this machine.
-pub type MakeProvider<'a> = &'a (dyn Fn(&Graph, ReachedFrom) -> Result<Arc<dyn Provider>, OperatorError> + Sync);
+pub type ProviderFactory<'a> = &'a (dyn Fn(&Graph, ProviderAccess) -> Result<Arc<dyn Provider>, OperatorError> + Sync);
 
 /// A cluster that is reached through one of its managers.
 pub struct ManagerBackend {
@@ -49,7 +49,7 @@ pub struct ManagerBackend {
 }
 
 /// The Docker Engine of a manager.
-pub enum Through {
+pub enum EngineLocation {
     /// The one on this machine.
     Here(Engine),
     /// The one on another machine, over SSH.
@@ -63,14 +63,14 @@ impl ManagerBackend {
     /// # Errors
     /// If the manager does not answer, or is not a manager of the cluster.
     pub async fn open(
-        through: Through,
+        through: EngineLocation,
         wanted: Option<&str>,
         directory: &Path,
-        provider: MakeProvider<'_>,
+        provider: ProviderFactory<'_>,
     ) -> Result<Self, OperatorError> {
         let (engine, host, way): (Engine, Arc<dyn Host>, _) = match through {
-            Through::Here(engine) => (engine, Arc::new(ThisMachine::new(crate::machine::BOOT_DOCUMENT)), None),
-            Through::There(way) => (way.engine(), Arc::new(AnotherMachine), Some(way)),
+            EngineLocation::Here(engine) => (engine, Arc::new(ThisMachine::new(crate::machine::BOOT_DOCUMENT)), None),
+            EngineLocation::There(way) => (way.engine(), Arc::new(RemoteMachine), Some(way)),
         };
         let at = way.as_ref().map_or_else(|| "this machine".to_owned(), |way| way.to().to_owned());
         // The error names the socket.
@@ -91,10 +91,10 @@ impl ManagerBackend {
             Some(uid) => uid,
             None => return Err(no_manager("is a manager of a Swarm that Kit did not create")),
         };
-        let unfit = |error: kit_swarm::UnfitUid| no_manager(&format!("has an invalid cluster state: {error}"));
+        let unfit = |error: kit_swarm::InvalidUid| no_manager(&format!("has an invalid cluster state: {error}"));
         let manager = ManagerEngine::new(engine, uid, services::engine_of_this_machine()).map_err(unfit)?;
         let graph = committed(&manager).await.map_err(|error| silent(error.to_string()))?;
-        let from = if way.is_none() { ReachedFrom::Manager } else { ReachedFrom::Operator };
+        let from = if way.is_none() { ProviderAccess::Manager } else { ProviderAccess::Operator };
         // A manager without the label of its member can answer, too.
         let member = identity.address.unwrap_or_else(|| Address::from("this-manager"));
         let managers = managers_of(&graph);
@@ -103,7 +103,7 @@ impl ManagerBackend {
         }
         let backend = Self {
             managers,
-            provider: provider(&graph, from).unwrap_or_else(|error| Arc::new(Unreached(error))),
+            provider: provider(&graph, from).unwrap_or_else(|error| Arc::new(UnavailableProvider(error))),
             directory: match &way {
                 None => directory.to_owned(),
                 Some(_) => directory.join(file_name::of(&graph.cluster.name)),
@@ -127,20 +127,20 @@ impl ManagerBackend {
         machine: &ThisMachine,
         engine: Engine,
         directory: impl Into<PathBuf>,
-        provider: MakeProvider<'_>,
+        provider: ProviderFactory<'_>,
     ) -> Result<(Self, Graph), OperatorError> {
         let directory = directory.into();
-        let made = machine.made_as()?;
+        let made = machine.read_boot_document()?;
         if !made.manager {
             let why = format!("this machine is {}, which is not a manager, so it runs no controller", made.address);
             return Err(OperatorError::new(codes::NOT_A_MANAGER, why));
         }
-        let unfit = |error: kit_swarm::UnfitUid| OperatorError::new(codes::NOT_A_MANAGER, error.to_string());
+        let unfit = |error: kit_swarm::InvalidUid| OperatorError::new(codes::NOT_A_MANAGER, error.to_string());
         let manager =
             ManagerEngine::new(engine, made.uid.clone(), services::engine_of_this_machine()).map_err(unfit)?;
         let graph = match committed(&manager).await {
             Ok(graph) => graph,
-            Err(error) => match cached(&directory, &made).await.or_else(|| machine.given_revision(&made.revision)) {
+            Err(error) => match cached(&directory, &made).await.or_else(|| machine.boot_revision(&made.revision)) {
                 Some(graph) => graph,
                 None => return Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string())),
             },
@@ -149,7 +149,7 @@ impl ManagerBackend {
             managers: BTreeMap::new(),
             cluster: graph.cluster.name.clone(),
             member: made.address,
-            provider: provider(&graph, ReachedFrom::Manager)?,
+            provider: provider(&graph, ProviderAccess::Manager)?,
             manager: Arc::new(manager),
             host: Arc::new(machine.clone()),
             directory,
@@ -162,9 +162,9 @@ impl ManagerBackend {
     ///
     /// # Errors
     /// If it cannot be written.
-    pub async fn keep_given(&self, machine: &ThisMachine) -> Result<(), OperatorError> {
-        let made = machine.made_as()?;
-        let Some(graph) = machine.given_revision(&made.revision).filter(|_| made.seed) else { return Ok(()) };
+    pub async fn save_first_revision(&self, machine: &ThisMachine) -> Result<(), OperatorError> {
+        let made = machine.read_boot_document()?;
+        let Some(graph) = machine.boot_revision(&made.revision).filter(|_| made.seed) else { return Ok(()) };
         let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
         let directory = self.member_directory(&self.member);
         let state = StateDirectory::open(&directory)
@@ -178,7 +178,7 @@ impl ManagerBackend {
     ///
     /// # Errors
     /// If the graph is invalid, or Kit did not create the machine.
-    pub fn ticket_desk(
+    pub fn join_service(
         &self,
         machine: &ThisMachine,
         graph: &Graph,
@@ -186,7 +186,7 @@ impl ManagerBackend {
     ) -> Result<JoinService, OperatorError> {
         let context = self.context_of(&self.member);
         Ok(JoinService {
-            document: machine.made_as()?,
+            document: machine.read_boot_document()?,
             findings: machine.findings().clone(),
             certificates: Path::new(ENGINE_STATE).join("swarm/certificates"),
             tokens: Arc::clone(&self.manager) as _,
@@ -292,7 +292,7 @@ impl ClusterBackend for ManagerBackend {
         Now { wall_ms: now.wall_ms.saturating_add_signed(ahead_ms), ..now }
     }
 
-    async fn give_revision(&self, seed: &Address, _revision: &Revision) -> Result<(), OperatorError> {
+    async fn set_first_revision(&self, seed: &Address, _revision: &Revision) -> Result<(), OperatorError> {
         Err(OperatorError::new(
             codes::CANNOT_APPLY,
             format!("cannot create {seed} as the first manager: cluster {} already has managers", self.cluster),
@@ -303,17 +303,17 @@ impl ClusterBackend for ManagerBackend {
         &self.directory
     }
 
-    fn goes_through(&self) -> Option<&Address> {
+    fn only_reachable_member(&self) -> Option<&Address> {
         Some(self.member())
     }
 
-    fn looks_elsewhere(&self) -> bool {
+    fn has_remote_files(&self) -> bool {
         self.way.is_some()
     }
 
-    async fn file_elsewhere(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
+    async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
         match &self.way {
-            Some(way) if member == self.member() => way.file(&kept_at(member, name)).await,
+            Some(way) if member == self.member() => way.file(&controller_file_path(member, name)).await,
             _ => Ok(None),
         }
     }
@@ -332,8 +332,8 @@ impl ClusterBackend for ManagerBackend {
         self.manager.key().await.map_err(|error| OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string()))
     }
 
-    async fn keep_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
-        match self.manager.keep_key(key).await {
+    async fn store_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
+        match self.manager.store_key(key).await {
             Ok(true) => Ok(()),
             Ok(false) => {
                 let why = format!("another process just set the secrets key of {}", self.cluster);
@@ -343,8 +343,8 @@ impl ClusterBackend for ManagerBackend {
         }
     }
 
-    async fn keep_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, OperatorError> {
-        let missing = self.manager.keep_secrets(secrets, needed).await;
+    async fn store_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, OperatorError> {
+        let missing = self.manager.store_secrets(secrets, needed).await;
         missing.map_err(|error| OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string()))
     }
 
@@ -354,10 +354,10 @@ impl ClusterBackend for ManagerBackend {
 }
 
 /// A machine of which only the Docker Engine is reached.
-struct AnotherMachine;
+struct RemoteMachine;
 
 #[async_trait]
-impl Host for AnotherMachine {
+impl Host for RemoteMachine {
     async fn state(&self) -> HostState {
         // Requests to its Docker Engine show whether it answers.
         HostState::Running(BootId::from("elsewhere"))
@@ -367,7 +367,7 @@ impl Host for AnotherMachine {
         None
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         Vec::new()
     }
 }
@@ -375,41 +375,41 @@ impl Host for AnotherMachine {
 /// A machine that cannot be reached from here.
 struct UnreachableHost;
 
-const NO_WAY_FROM_HERE: &str = "not reachable from this machine";
+const NOT_REACHABLE: &str = "not reachable from this machine";
 
 #[async_trait]
 impl LeaderDetector for UnreachableHost {
     async fn observe(&self) -> Leadership {
-        Leadership::Unknown(NO_WAY_FROM_HERE.to_owned())
+        Leadership::Unknown(NOT_REACHABLE.to_owned())
     }
 }
 
 #[async_trait]
 impl Host for UnreachableHost {
     async fn state(&self) -> HostState {
-        HostState::Down(NO_WAY_FROM_HERE.to_owned())
+        HostState::Down(NOT_REACHABLE.to_owned())
     }
 
     async fn boot_document(&self) -> Option<BootDocument> {
         None
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         Vec::new()
     }
 }
 
 /// A provider that cannot be used on this machine. The cluster state and the revisions are still available.
-struct Unreached(OperatorError);
+struct UnavailableProvider(OperatorError);
 
-impl Unreached {
+impl UnavailableProvider {
     fn says(&self) -> ProviderError {
         ProviderError { code: self.0.code.to_owned(), message: self.0.message.clone() }
     }
 }
 
 #[async_trait]
-impl Provider for Unreached {
+impl Provider for UnavailableProvider {
     async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         Err(self.says())
     }

@@ -31,7 +31,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_whole_path_is_a_mount_point() {
+    fn mount_point_must_match_the_full_path() {
         let table = "36 35 98:0 /mnt1 /var/lib/docker rw,noatime master:1 - ext4 /dev/root rw\n\
                      37 35 98:0 / /a\\040b rw - ext4 /dev/root rw\n";
         for (path, expected) in

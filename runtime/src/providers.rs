@@ -18,7 +18,7 @@ use crate::ssh::{self, SshProvider};
 
 /// Machine from which a provider is accessed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ReachedFrom {
+pub enum ProviderAccess {
     /// A manager's machine.
     Manager,
     /// The operator's machine.
@@ -34,14 +34,14 @@ pub(crate) fn default_socket() -> Result<PathBuf, String> {
 ///
 /// # Errors
 /// If this `kitc` does not support the provider, or a setting is invalid.
-pub fn provider_of(graph: &Graph, from: ReachedFrom) -> Result<Arc<dyn Provider>, OperatorError> {
+pub fn provider_of(graph: &Graph, from: ProviderAccess) -> Result<Arc<dyn Provider>, OperatorError> {
     let provider = &graph.cluster.provider;
     #[cfg(feature = "aws")]
     if provider.kind == kit_aws::PROVIDER {
         let made = kit_aws::AwsProvider::of(&graph.cluster.name, provider).map_err(|why| crate::aws::cannot(&why))?;
         let made = made.with_release(crate::aws::release());
         return Ok(Arc::new(match crate::own_program::own_sha256() {
-            Ok(sha256) if from == ReachedFrom::Manager => {
+            Ok(sha256) if from == ProviderAccess::Manager => {
                 made.with_kitc(join_protocol::PORT, format!("{}{sha256}", join_protocol::PROGRAM_PATH))
             }
             _ => made,
@@ -50,16 +50,16 @@ pub fn provider_of(graph: &Graph, from: ReachedFrom) -> Result<Arc<dyn Provider>
     if provider.kind == ssh::PROVIDER {
         let unreadable = |why| OperatorError::new(codes::STATE_UNREADABLE, why);
         return Ok(Arc::new(match from {
-            ReachedFrom::Manager => SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?,
-            ReachedFrom::Operator => SshProvider::of(&Revision::of(graph)?.spec),
+            ProviderAccess::Manager => SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?,
+            ProviderAccess::Operator => SshProvider::of(&Revision::of(graph)?.spec),
         }));
     }
     if provider.kind != PROVIDER {
-        return Err(crate::backends::not_served(&provider.kind));
+        return Err(crate::backends::unsupported_provider(&provider.kind));
     }
     let made = match from {
-        ReachedFrom::Manager => DockerProvider::inside_machine(provider),
-        ReachedFrom::Operator => DockerProvider::on_host(provider, default_socket),
+        ProviderAccess::Manager => DockerProvider::inside_machine(provider),
+        ProviderAccess::Operator => DockerProvider::on_host(provider, default_socket),
     };
     let made = made.map_err(|why| OperatorError::new(codes::CANNOT_APPLY, format!("{PROVIDER}: {why}")))?;
     Ok(Arc::new(made.with_kitc(OWN_PROGRAM)))

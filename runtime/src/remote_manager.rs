@@ -72,7 +72,7 @@ pub(crate) async fn ask_any<M: RemoteManager, T, Answer: Future<Output = Result<
     Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(said))
 }
 
-/// Checks the answer of [`ManagerEngine::keep_key`]. Before the Swarm is initialized, there is none.
+/// Checks the answer of [`ManagerEngine::store_key`]. Before the Swarm is initialized, there is none.
 pub(crate) fn check_key(cluster: &str, is_kept: Option<bool>) -> Result<(), OperatorError> {
     if is_kept != Some(false) {
         return Ok(());

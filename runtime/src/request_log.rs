@@ -5,7 +5,7 @@ use std::time::Instant;
 use kit_model::{Call, Outcome};
 use tracing::{Instrument as _, debug, info_span};
 
-use crate::operator::trouble;
+use crate::operator::describe_failure;
 
 /// Sends a request, and logs its method, address, outcome and duration.
 pub(crate) async fn logged(call: &Call, send: impl Future<Output = Outcome>) -> Outcome {
@@ -14,7 +14,7 @@ pub(crate) async fn logged(call: &Call, send: impl Future<Output = Outcome>) -> 
         let started = Instant::now();
         let outcome = send.await;
         let duration_ms = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-        let result = trouble(&outcome).unwrap_or_else(|| "done".to_owned());
+        let result = describe_failure(&outcome).unwrap_or_else(|| "done".to_owned());
         debug!(outcome = result, duration_ms, "provider request");
         outcome
     };

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::Graph;
-use kit_model::{Address, BootDocument, BootFinding, MachineState, Now, Policy, Provider, SpecStore as _};
+use kit_model::{Address, BootDocument, BootReport, MachineState, Now, Policy, Provider, SpecStore as _};
 use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
 
 use crate::backend::ClusterBackend;
@@ -175,14 +175,14 @@ impl ClusterBackend for SimulatedBackend {
     }
 
     fn context_of(&self, member: &Address) -> Context {
-        let beside = Arc::new(self.file.beside(member.clone()));
+        let on_member = Arc::new(self.file.on_member(member.clone()));
         Context {
             cluster: self.cluster.clone(),
-            provider: Arc::clone(&beside) as _,
-            detector: Arc::clone(&beside) as _,
-            swarm: Arc::clone(&beside) as _,
-            store: Arc::clone(&beside) as _,
-            host: Arc::new(SimulatedHost { beside }),
+            provider: Arc::clone(&on_member) as _,
+            detector: Arc::clone(&on_member) as _,
+            swarm: Arc::clone(&on_member) as _,
+            store: Arc::clone(&on_member) as _,
+            host: Arc::new(SimulatedHost { on_member }),
             clock: Arc::new(SimulatedClock { file: self.file.clone() }),
         }
     }
@@ -195,7 +195,7 @@ impl ClusterBackend for SimulatedBackend {
         self.file.now()
     }
 
-    async fn give_revision(&self, seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
+    async fn set_first_revision(&self, seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
         let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
         let directory = self.member_directory(seed);
         let state = StateDirectory::open(&directory)
@@ -214,15 +214,15 @@ impl ClusterBackend for SimulatedBackend {
 
 /// The simulated machine of a controller.
 struct SimulatedHost {
-    beside: Arc<SimMember>,
+    on_member: Arc<SimMember>,
 }
 
 #[async_trait]
 impl Host for SimulatedHost {
     async fn state(&self) -> HostState {
-        match self.beside.boot_id() {
+        match self.on_member.boot_id() {
             Ok(Some(boot_id)) => HostState::Running(boot_id),
-            Ok(None) => match self.beside.is_frozen() {
+            Ok(None) => match self.on_member.is_frozen() {
                 Ok(true) => HostState::Frozen,
                 Ok(false) => HostState::Down("no simulated machine is running".to_owned()),
                 Err(error) => HostState::Down(error.to_string()),
@@ -232,12 +232,12 @@ impl Host for SimulatedHost {
     }
 
     async fn boot_document(&self) -> Option<BootDocument> {
-        self.beside.boot_document().ok()?
+        self.on_member.boot_document().ok()?
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
-        let findings = self.beside.boot_findings().unwrap_or_default();
-        if findings.iter().any(|(_, found)| matches!(found, BootFinding::Service(_))) {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
+        let findings = self.on_member.boot_reports().unwrap_or_default();
+        if findings.iter().any(|(_, found)| matches!(found, BootReport::Service(_))) {
             self.order_services(&findings).await;
         }
         findings
@@ -246,12 +246,12 @@ impl Host for SimulatedHost {
 
 impl SimulatedHost {
     /// Lets the simulated machines of stateful services follow the orders of this leader, as its join service does for real ones.
-    async fn order_services(&self, findings: &[(Address, BootFinding)]) {
-        let Ok(Some(cluster_state)) = self.beside.cluster_state().await else { return };
-        let Ok(bytes) = self.beside.revision(&cluster_state.value.revision).await else { return };
+    async fn order_services(&self, findings: &[(Address, BootReport)]) {
+        let Ok(Some(cluster_state)) = self.on_member.cluster_state().await else { return };
+        let Ok(bytes) = self.on_member.revision(&cluster_state.value.revision).await else { return };
         let Ok(spec) = spec_of(&bytes, &cluster_state.value.revision) else { return };
         // After an error, the next observation tries again.
-        let _ = self.beside.order_services(&kit_planner::memberships(&cluster_state.value, &spec, findings));
+        let _ = self.on_member.order_services(&kit_planner::memberships(&cluster_state.value, &spec, findings));
     }
 }
 
@@ -278,10 +278,10 @@ impl SimulatedBackend {
             .ok_or_else(|| OperatorError::new(codes::SIM_REFUSED, "the simulated Swarm has no leader"))
     }
 
-    fn inflict(&self, hurt: &CloudFault) -> Result<(), OperatorError> {
+    fn inflict(&self, inject: &CloudFault) -> Result<(), OperatorError> {
         let done = self.file.with(|cloud| {
             let now_ms = cloud.now_ms();
-            cloud.inject(hurt, now_ms)
+            cloud.inject(inject, now_ms)
         });
         done.map_err(|error| unusable(&error))?.map_err(|error| {
             OperatorError::new(codes::SIM_REFUSED, error.to_string())
@@ -293,9 +293,9 @@ impl SimulatedBackend {
     ///
     /// # Errors
     /// If the machine does not exist, or its state does not allow this fault.
-    pub fn hurt(&self, text: &str, hurt: impl FnOnce(Address) -> CloudFault) -> Result<Address, OperatorError> {
+    pub fn inject(&self, text: &str, inject: impl FnOnce(Address) -> CloudFault) -> Result<Address, OperatorError> {
         let address = self.meant(text)?;
-        self.inflict(&hurt(address.clone()))?;
+        self.inflict(&inject(address.clone()))?;
         Ok(address)
     }
 
@@ -303,7 +303,7 @@ impl SimulatedBackend {
     ///
     /// # Errors
     /// If it has no IP address, or the address does not allow this fault.
-    pub fn hurt_ip(&self, text: &str, hurt: impl FnOnce(IpAddr) -> CloudFault) -> Result<IpAddr, OperatorError> {
+    pub fn inject_at_ip(&self, text: &str, inject: impl FnOnce(IpAddr) -> CloudFault) -> Result<IpAddr, OperatorError> {
         let ip = match text.parse() {
             Ok(ip) => ip,
             Err(_) => {
@@ -320,7 +320,7 @@ impl SimulatedBackend {
                 })?
             }
         };
-        self.inflict(&hurt(ip))?;
+        self.inflict(&inject(ip))?;
         Ok(ip)
     }
 

@@ -36,7 +36,7 @@ const CONNECT_S: u32 = 10;
 const OPEN: &str = "kit: open";
 
 /// Maximum size of ssh's error output that is read, in bytes.
-pub(crate) const MAX_COMPLAINT_BYTES: u64 = 4096;
+pub(crate) const MAX_STDERR_BYTES: u64 = 4096;
 
 /// Maximum size of a file that is read, in bytes. The status of 10,000 members has about 10 MB.
 pub(crate) const MAX_FILE_BYTES: u64 = 64 << 20;
@@ -226,7 +226,7 @@ impl SshTunnel {
         let destination = destination(to)?;
         let port = destination.port.map(|port| format!("-p {port} ")).unwrap_or_default();
         let failed = |why: String| {
-            OperatorError::new(codes::NO_WAY, format!("cannot connect to {to}: {why}"))
+            OperatorError::new(codes::NOT_REACHABLE, format!("cannot connect to {to}: {why}"))
                 .with_help(format!("check that `ssh {port}{} docker info` works without a password", destination.host))
         };
         let directory =
@@ -359,7 +359,7 @@ pub(crate) async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>,
     let unheard = |error: io::Error| error.to_string();
     let mut ssh = command.spawn().map_err(unheard)?;
     let (printed, complaint) =
-        tokio::join!(all_of(ssh.stdout.take(), MAX_FILE_BYTES), all_of(ssh.stderr.take(), MAX_COMPLAINT_BYTES));
+        tokio::join!(all_of(ssh.stdout.take(), MAX_FILE_BYTES), all_of(ssh.stderr.take(), MAX_STDERR_BYTES));
     let (printed, complaint) = (printed.map_err(unheard)?, complaint.map_err(unheard)?);
     if ssh.wait().await.map_err(unheard)?.success() {
         return Ok(printed);
@@ -389,7 +389,7 @@ impl SshProcess {
         thread::spawn(move || {
             let mut bytes = Vec::new();
             let mut stderr = stderr;
-            let _ = stderr.by_ref().take(MAX_COMPLAINT_BYTES).read_to_end(&mut bytes);
+            let _ = stderr.by_ref().take(MAX_STDERR_BYTES).read_to_end(&mut bytes);
             let _ = complain.send(String::from_utf8_lossy(&bytes).into_owned());
             // The rest is discarded, so that it does not block ssh.
             let _ = io::copy(&mut stderr, &mut io::sink());
@@ -472,7 +472,7 @@ pub(crate) fn is_plain(text: &str, also: &str) -> bool {
 
 fn destination(to: &str) -> Result<Destination, OperatorError> {
     let wrong = |why: &str| {
-        OperatorError::new(codes::NO_WAY, format!("invalid address `{to}`: {why}"))
+        OperatorError::new(codes::NOT_REACHABLE, format!("invalid address `{to}`: {why}"))
             .with_help("expected ssh://USER@MANAGER, optionally with :PORT and /PATH/OF/THE/SOCKET")
     };
     let rest = to.strip_prefix("ssh://").ok_or_else(|| wrong("it must begin with ssh://"))?;
@@ -512,7 +512,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_destination_is_read_as_it_is_written() {
+    fn destination_is_parsed() {
         let is = |to: &str, host: &str, port: Option<u16>, socket: &str| {
             let expected = Destination { host: host.to_owned(), port, socket: socket.to_owned() };
             assert_eq!(destination(to).unwrap(), expected, "{to}");
@@ -525,7 +525,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_destination_is_refused_and_nothing_is_run() {
+    fn invalid_destination_runs_no_ssh() {
         for wrong in [
             "m1",
             "tcp://m1:2375",
@@ -540,7 +540,7 @@ mod tests {
             "ssh://m1\n",
         ] {
             let error = destination(wrong).unwrap_err();
-            assert!(error.code == codes::NO_WAY && error.help.is_some(), "{wrong}: {error:?}");
+            assert!(error.code == codes::NOT_REACHABLE && error.help.is_some(), "{wrong}: {error:?}");
         }
     }
 
@@ -572,10 +572,10 @@ mod tests {
         assert!(write.arg(script).arg(directory.path().join(name)).status().unwrap().success());
     }
 
-    fn opened(script: &str, patience_ms: u64) -> Result<SshTunnel, OperatorError> {
+    fn opened(script: &str, timeout_ms: u64) -> Result<SshTunnel, OperatorError> {
         let directory = fake_ssh(script);
         let program = directory.path().join("ssh");
-        SshTunnel::open_by(program.as_os_str(), "ssh://admin@m1/run/d.sock", Duration::from_millis(patience_ms))
+        SshTunnel::open_by(program.as_os_str(), "ssh://admin@m1/run/d.sock", Duration::from_millis(timeout_ms))
     }
 
     #[test]
@@ -591,7 +591,7 @@ mod tests {
     }
 
     #[test]
-    fn a_way_whose_ssh_ends_is_opened_again_at_the_same_socket() {
+    fn tunnel_reopens_at_the_same_socket() {
         // The first one ends as soon as it is open.
         let ssh = fake_ssh(
             "echo >>\"$0.runs\"; run=$(wc -l <\"$0.runs\"); ln -s \"$far-$run\" \"$near\"
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn a_way_leads_to_another_manager_while_the_first_is_down() {
+    fn tunnel_fails_over_to_another_manager() {
         // The first manager answers once, and its ssh ends at once.
         let ssh = fake_ssh(
             "[ \"$1\" != admin@m1 ] || { [ ! -e \"$0.ran\" ] && : >\"$0.ran\" || exit 255; }
@@ -627,7 +627,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_file_at_its_end_is_read_as_root() {
+    async fn remote_file_is_read_as_root() {
         let far = fake_ssh("[ -z \"$near\" ] || ln -s \"$far\" \"$near\"\nPATH=${0%/*}:$PATH exec sh -c \"$2\"");
         // The SSH user is not root, but can become root.
         program(&far, "id", "echo 1000");
@@ -660,10 +660,10 @@ mod tests {
     }
 
     #[test]
-    fn why_there_is_no_way_is_said_in_sshs_own_words_and_in_time() {
+    fn failed_tunnel_reports_the_error_of_ssh() {
         let why = |script: &str| opened(script, 400).unwrap_err();
         let denied = why("echo 'Warning: added' >&2; echo 'admin@m1: Permission denied (publickey).' >&2; exit 255");
-        assert!(denied.code == codes::NO_WAY && denied.message.contains("Permission denied"), "{denied:?}");
+        assert!(denied.code == codes::NOT_REACHABLE && denied.message.contains("Permission denied"), "{denied:?}");
         assert!(denied.help.unwrap().contains("ssh admin@m1 docker info"));
         assert!(why("exit 1").message.contains("without an error message"));
         assert!(why("exec sleep 60").message.contains("no connection within"));

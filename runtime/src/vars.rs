@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_set_is_read_by_another_and_counts_its_changes() {
+    async fn set_values_are_shared_and_versioned() {
         let directory = tempfile::tempdir().unwrap();
         let store = VarsStore::of(directory.path(), "demo");
         assert_eq!(store.read().unwrap(), Vars::default());
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_change_is_whole_or_not_at_all() {
+    async fn changes_are_atomic() {
         let directory = tempfile::tempdir().unwrap();
         let store = VarsStore::of(directory.path(), "demo");
         let refused = store.change(&[set("size", "3"), set("no name", "3")]).await.unwrap_err();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_damaged_file_is_refused_and_kept() {
+    async fn damaged_file_is_refused_and_kept() {
         let directory = tempfile::tempdir().unwrap();
         let store = VarsStore::of(directory.path(), "demo");
         store.change(&[set("size", "3")]).await.unwrap();

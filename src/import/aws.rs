@@ -31,7 +31,7 @@ pub(crate) struct Aws {
     things: Vec<(Address, String)>,
 
     #[command(flatten)]
-    place: ClusterArgs,
+    cluster_args: ClusterArgs,
 
     /// Skip the confirmation prompt
     #[arg(long, short)]
@@ -53,11 +53,11 @@ impl Aws {
         use kit_runtime::Revision;
 
         use crate::cluster::block_on;
-        use crate::committed::Keep;
+        use crate::committed::RefreshArgs;
         use crate::confirm;
         use crate::printable::printable;
 
-        let graph = self.input.served(&self.place, &Keep::default(), console)?.graph;
+        let graph = self.input.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
         let cluster = &graph.cluster;
         let failure = |why: String| Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_ADOPT), why);
         let provider = kit_aws::AwsProvider::of(&cluster.name, &cluster.provider);
@@ -69,7 +69,7 @@ impl Aws {
                 return Err(failure(format!("{address} cannot be both {other} and {id}")));
             }
         }
-        let operator = self.place.make(&graph)?;
+        let operator = self.cluster_args.make(&graph)?;
         let is_resource = |address: &Address| spec.resources.iter().any(|resource| resource.address == *address);
         let of_machines: Vec<&Address> = wanted.keys().filter(|address| !is_resource(address)).collect();
         block_on(async {
@@ -86,7 +86,7 @@ impl Aws {
             }
             let cluster_claim = operator.cluster_claim().await?;
             let uid = cluster_claim.as_ref().map(|cluster_claim| &cluster_claim.uid);
-            let found = provider.look_at(uid, &spec, &wanted).await.map_err(|error| failure(error.message))?;
+            let found = provider.check_adoptions(uid, &spec, &wanted).await.map_err(|error| failure(error.message))?;
             for (address, what) in &found {
                 let line = format!("= {address:<16} adopt {}, {what}", wanted[address]);
                 writeln!(console.out(), "  {}", printable(&line))?;
@@ -106,7 +106,7 @@ impl Aws {
     /// Reports that this build does not support EC2.
     #[cfg(not(feature = "aws"))]
     pub(super) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
-        let Self { input: _, things: _, place: _, yes: _ } = self;
+        let Self { input: _, things: _, cluster_args: _, yes: _ } = self;
         let why = kit_runtime::BUILT_WITHOUT_EC2;
         Err(Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why))
     }

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_flag_names_a_place_and_no_text() {
+    fn secret_flag_takes_a_source_not_a_value() {
         assert_eq!(Secret::read("@-"), Some(Secret::StandardInput));
         assert_eq!(Secret::read("@a b"), Some(Secret::File(Path::new("a b"))));
         assert_eq!(Secret::read("env:TOKEN"), Some(Secret::Variable("TOKEN")));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
-use kit_compiler::{GivenBy, Inputs, ParamInput, ParamValue, Parts, Sources};
+use kit_compiler::{InputSource, Inputs, ParamInput, ParamValue, Parts, Sources};
 use kit_graph::{Properties, Value};
 use kit_lang::{Diagnostic, SourceId, Span};
 use toml::Spanned;
@@ -38,7 +38,7 @@ pub(super) fn parameters(inputs: &mut Inputs, sources: &Sources, source: SourceI
             value: read.filter(|_| !is_broken).map_or(ParamValue::Refused, ParamValue::Data),
             name: place(source, name.span()),
             span: place(source, value.span()),
-            by: GivenBy::File { private },
+            by: InputSource::File { private },
             parts: Some(parts(value, source)),
         };
         inputs.param(name.get_ref().to_string(), input);

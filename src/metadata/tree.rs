@@ -6,8 +6,8 @@ use std::path::Path;
 use kit_compiler::{MetadataKind, MetadataNode};
 use serde_json::json;
 
-use super::{Below, asking, no_path};
-use crate::cluster::kept_by_default;
+use super::{ListArgs, no_path, query};
+use crate::cluster::default_state_directory;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -20,7 +20,7 @@ use crate::printable::printable;
 const CHEAP: [&str; 3] = ["env.", "vars.", "sim."];
 
 /// Lists the data sources directly below a path.
-pub(super) fn ls(below: &Below, console: &mut Console) -> Result<Exit, Failure> {
+pub(super) fn ls(below: &ListArgs, console: &mut Console) -> Result<Exit, Failure> {
     let roots = roots(below.of.file.as_deref(), console)?;
     let found = at(&roots, &below.path)?;
     let out = console.out();
@@ -40,7 +40,7 @@ pub(super) fn ls(below: &Below, console: &mut Console) -> Result<Exit, Failure> 
 }
 
 /// Shows all data sources below a path.
-pub(super) fn tree(below: &Below, console: &mut Console) -> Result<Exit, Failure> {
+pub(super) fn tree(below: &ListArgs, console: &mut Console) -> Result<Exit, Failure> {
     let roots = roots(below.of.file.as_deref(), console)?;
     let found = at(&roots, &below.path)?;
     let mut lines = Vec::new();
@@ -72,7 +72,7 @@ pub(super) fn roots(file: Option<&Path>, console: &mut Console) -> Result<Vec<Me
     let mut findings = Findings::default();
     let root = match file {
         Some(file) => crate::compile::load_program(file, &mut findings),
-        None => Some(findings.sources.add("the standard library", asking::all_modules())),
+        None => Some(findings.sources.add("the standard library", query::all_modules())),
     };
     let nodes = root.map(|root| {
         let (nodes, found) = kit_compiler::metadata(&mut findings.sources, root);
@@ -172,7 +172,7 @@ fn cheap_value(node: &MetadataNode, file: Option<&Path>, given: &InputArgs) -> O
     if !CHEAP.iter().any(|cheap| node.path.starts_with(cheap)) {
         return None;
     }
-    asking::value_if_any(&node.path, file, given, &kept_by_default())
+    query::value_if_any(&node.path, file, given, &default_state_directory())
 }
 
 fn in_json(node: &MetadataNode, file: Option<&Path>, given: &InputArgs) -> serde_json::Value {

@@ -636,10 +636,10 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
     let outcome = event_loop.block_on(async { backend.provider().send(&uid, &call, &|| Ok(())).await });
     assert_eq!(outcome, Outcome::Done);
 
-    backend.hurt("managers.m1", |_| CloudFault::PartialListings(u32::MAX)).expect("fault injected");
+    backend.inject("managers.m1", |_| CloudFault::PartialListings(u32::MAX)).expect("fault injected");
     assert_eq!(cluster.refused(&["destroy", FILE, "--yes", "demo"]), "KIT8022");
     assert_eq!(cluster.status()["destroying"], false, "nothing is deleted");
-    backend.hurt("managers.m1", |_| CloudFault::PartialListings(0)).expect("fault removed");
+    backend.inject("managers.m1", |_| CloudFault::PartialListings(0)).expect("fault removed");
 
     let planned = String::from_utf8_lossy(&cluster.run(&["destroy", FILE]).stdout).into_owned();
     assert!(planned.contains(&format!("volume {} (no longer used) is kept", volumes[0].2)), "{planned}");

@@ -181,15 +181,16 @@ fn cluster_lifecycle_on_a_real_engine() {
 
     // All operators use the same key for the Swarm.
     runtime.block_on(async {
-        let place = |name: &str| kit_runtime::make_site(&graph, &cluster.directory.path().join(name)).expect("a place");
+        let place =
+            |name: &str| kit_runtime::create_backend(&graph, &cluster.directory.path().join(name)).expect("a place");
         assert!(place("first").swarm_key().await.expect("an answer").is_none());
         let (key, other) = (kit_runtime::new_key().expect("random"), kit_runtime::new_key().expect("random"));
         for _ in 0..2 {
-            place("first").keep_swarm_key(&key).await.expect("kept");
+            place("first").store_swarm_key(&key).await.expect("kept");
         }
         let kept = place("second").swarm_key().await.expect("an answer");
         assert_eq!(kept.map(|kept| *kept.expose()), Some(*key.expose()));
-        place("second").keep_swarm_key(&other).await.expect_err("a key exists already");
+        place("second").store_swarm_key(&other).await.expect_err("a key exists already");
     });
 
     // Operators now connect through the machine.

@@ -85,13 +85,13 @@ impl Serialize for Version {
 
 /// Read first, because other versions may have other fields.
 #[derive(Deserialize)]
-struct OfAnyVersion {
+struct VersionHeader {
     version: u64,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct OfThisVersion {
+struct LockFile {
     #[serde(rename = "version")]
     _version: u64,
     #[serde(deserialize_with = "pins")]
@@ -140,12 +140,12 @@ impl Lock {
         if let Some(at) = position(b"<<<<<<< ") {
             return Err(NoLock::new("not valid: it contains merge conflict markers", at));
         }
-        let of_any: OfAnyVersion = serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
+        let of_any: VersionHeader = serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
         if of_any.version != VERSION {
             let reason = format!("of the unsupported version {}; this kitc supports version {VERSION}", of_any.version);
             return Err(NoLock::new(reason, position(b"\"version\"").unwrap_or(0)));
         }
-        let read: OfThisVersion = serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
+        let read: LockFile = serde_json::from_slice(bytes).map_err(|error| NoLock::read(bytes, &error))?;
         Ok(Lock { version: Version, modules: read.modules })
     }
 

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::secrets::COMPUTED;
-use super::{Checker, MemberInfo, Place};
+use super::{Checker, MemberInfo, ValueContext};
 use crate::diagnostics;
 use crate::hir::{BuiltIn, DefRef, Expr, ExprId, Target};
 use crate::names::{Name, own};
@@ -132,7 +132,7 @@ impl Checker<'_> {
         let own = self.group_info(def).own.or(exact.unwrap_or_default());
         // The ID and the written IP of a member do not depend on its machine.
         if text == "id" || name == own::IP && own.has_ip {
-            self.record_access(module, name, name_start, Target::BuiltIn(BuiltIn::OfMember));
+            self.record_access(module, name, name_start, Target::BuiltIn(BuiltIn::MemberVolume));
             return if text == "id" { Ty::Str } else { Ty::Ip };
         }
         if self.open_groups.contains(&def) {
@@ -140,7 +140,7 @@ impl Checker<'_> {
             self.report.push(|_| diagnostics::machine_uses_members(span, &group));
             return Ty::Error;
         }
-        self.record_access(module, name, name_start, Target::BuiltIn(BuiltIn::OfMember));
+        self.record_access(module, name, name_start, Target::BuiltIn(BuiltIn::MemberVolume));
         let info = self.group_with_machine(def);
         let Some(machine) = info.machine else { return Ty::Error };
         let has = info.of_machine.or(own);
@@ -178,7 +178,7 @@ impl Checker<'_> {
                 (Ty::Error, Ty::Error)
             }
         };
-        self.check(module, index, &key, Place::Unnamed);
+        self.check(module, index, &key, ValueContext::Unnamed);
         element
     }
 }

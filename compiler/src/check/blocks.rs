@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::Target;
 use crate::hir::{DefRef, Expr, ExprId, ForItem, Item, NameUse, TextSpan};
@@ -90,7 +90,7 @@ impl Checker<'_> {
                 Item::Field { name, span, value } => self.field(module, (*name, *span, *value), record, owner),
                 Item::If(conditional) => {
                     self.set_twice(module, &conditional.items, items);
-                    self.check(module, conditional.condition, &Ty::Bool, Place::Computed);
+                    self.check(module, conditional.condition, &Ty::Bool, ValueContext::Computed);
                     self.assuming(module, conditional.condition, true, |checker| {
                         checker.fields(module, &conditional.items, record, owner);
                     });
@@ -113,7 +113,7 @@ impl Checker<'_> {
         match record.field(name) {
             Some(field) => {
                 self.record_field(module, span, field);
-                self.check(module, value, &field.ty, Place::Named(name));
+                self.check(module, value, &field.ty, ValueContext::Named(name));
                 if field.is_runtime {
                     self.report.push(|_| diagnostics::runtime_field_set(at, text));
                 }
@@ -173,12 +173,12 @@ impl Checker<'_> {
     pub(super) fn map_entries(&mut self, module: u16, items: &[Item], value_ty: &Ty) {
         self.each_item(module, items, "in a map", &mut |checker, item| match item {
             Item::Field { value, .. } => {
-                checker.check(module, *value, value_ty, Place::Unnamed);
+                checker.check(module, *value, value_ty, ValueContext::Unnamed);
                 true
             }
             Item::Entry { key, value } => {
-                checker.check(module, *key, &Ty::Str, Place::Unnamed);
-                checker.check(module, *value, value_ty, Place::Unnamed);
+                checker.check(module, *key, &Ty::Str, ValueContext::Unnamed);
+                checker.check(module, *value, value_ty, ValueContext::Unnamed);
                 true
             }
             _ => false,
@@ -199,7 +199,7 @@ impl Checker<'_> {
                     self.repeated(module, repeated, |checker| checker.each_item(module, &repeated.items, place, check));
                 }
                 Item::If(conditional) => {
-                    self.check(module, conditional.condition, &Ty::Bool, Place::Computed);
+                    self.check(module, conditional.condition, &Ty::Bool, ValueContext::Computed);
                     self.assuming(module, conditional.condition, true, |checker| {
                         checker.each_item(module, &conditional.items, place, check);
                     });
@@ -226,7 +226,7 @@ impl Checker<'_> {
                     true
                 }
                 Item::Entry { key, value } => {
-                    checker.check(module, *key, &Ty::Str, Place::Unnamed);
+                    checker.check(module, *key, &Ty::Str, ValueContext::Unnamed);
                     checker.join_into(module, *value, &mut values);
                     true
                 }
@@ -291,7 +291,7 @@ impl Checker<'_> {
     pub(super) fn list_elements(&mut self, module: u16, items: &[Item], element: &Ty) {
         self.each_item(module, items, "in a list", &mut |checker, item| match item {
             Item::Element(value) => {
-                checker.check(module, *value, element, Place::Unnamed);
+                checker.check(module, *value, element, ValueContext::Unnamed);
                 true
             }
             _ => false,
@@ -301,10 +301,10 @@ impl Checker<'_> {
     pub(super) fn requires(&mut self, module: u16, items: &[Item]) {
         self.each_item(module, items, "in a condition", &mut |checker, item| match item {
             Item::Require(require) => {
-                checker.check(module, require.condition, &Ty::Bool, Place::Computed);
+                checker.check(module, require.condition, &Ty::Bool, ValueContext::Computed);
                 if let Some(message) = require.message {
                     checker.assuming(module, require.condition, false, |checker| {
-                        checker.check(module, message, &Ty::Str, Place::Unnamed);
+                        checker.check(module, message, &Ty::Str, ValueContext::Unnamed);
                     });
                 }
                 true
@@ -350,7 +350,7 @@ impl Checker<'_> {
         self.locals.extend(second);
         self.loop_variables.extend(before..self.locals.len());
         if let Some(condition) = repeated.condition {
-            self.check(module, condition, &Ty::Bool, Place::Computed);
+            self.check(module, condition, &Ty::Bool, ValueContext::Computed);
             self.assuming(module, condition, true, check);
         } else {
             check(self);

@@ -1,6 +1,6 @@
 //! Calls of functions and data sources.
 
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{DefKind, DefRef, ExprId, FnParam, MetaKind, MetaPath};
 use crate::types::Ty;
@@ -17,7 +17,7 @@ impl Checker<'_> {
 
     fn arguments(&mut self, module: u16, expr: ExprId, name: &str, params: &[FnParam], args: &[ExprId]) {
         for (param, arg) in params.iter().zip(args) {
-            self.check(module, *arg, &param.ty, Place::Named(param.name));
+            self.check(module, *arg, &param.ty, ValueContext::Named(param.name));
         }
         for extra in args.iter().skip(params.len()) {
             self.infer(module, *extra);

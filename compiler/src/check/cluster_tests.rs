@@ -1,6 +1,6 @@
 //! `test` declarations.
 
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{Binding, DefKind, DefRef, ExprId, Item, NameUse, Target, TestDecl, TextSpan};
 use crate::names::Name;
@@ -18,7 +18,7 @@ impl Checker<'_> {
         for declared in &test.lets {
             let ty = match &declared.ty {
                 Some(ty) => {
-                    self.check(module, declared.value, ty, Place::Named(declared.name));
+                    self.check(module, declared.value, ty, ValueContext::Named(declared.name));
                     ty.clone()
                 }
                 None => self.infer(module, declared.value),
@@ -45,7 +45,7 @@ impl Checker<'_> {
             if let Ty::Secret(_) = program.strip(ty) {
                 self.report.push(|_| diagnostics::secret_in_test(span, text));
             } else {
-                self.check(module, value, ty, Place::Named(name));
+                self.check(module, value, ty, ValueContext::Named(name));
             }
             return;
         }

@@ -1,6 +1,6 @@
 //! Components and outputs.
 
-use super::{Checker, Place, State};
+use super::{Checker, State, ValueContext};
 use crate::cycles::{self, Step};
 use crate::diagnostics;
 use crate::hir::{Binding, DefRef, ExprId, Target};
@@ -45,7 +45,7 @@ impl Checker<'_> {
         let module = def.module;
         let ty = match declared {
             Some(ty) => {
-                self.check(module, value, ty, Place::Named(program.def(def).name));
+                self.check(module, value, ty, ValueContext::Named(program.def(def).name));
                 ty.clone()
             }
             None => self.infer(module, value),

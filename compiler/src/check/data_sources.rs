@@ -2,7 +2,7 @@
 
 use kit_lang::Span;
 
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{FnParam, MetaEntry, MetaKind, Program};
 use crate::types::Ty;
@@ -70,7 +70,7 @@ impl Checker<'_> {
         let program = self.program;
         for param in params.unwrap_or_default() {
             if let Some(default) = param.default {
-                self.check(module, default, &param.ty, Place::Named(param.name));
+                self.check(module, default, &param.ty, ValueContext::Named(param.name));
             }
         }
         let expected = match (form, params) {

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::mismatch::declaration;
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{
     BuiltIn, Cluster, DefKind, DefRef, Expr, ExprId, FnParam, Item, NameUse, Program, ROLE_VARIABLES, Refinement,
@@ -26,14 +26,14 @@ impl Checker<'_> {
                 self.secret_type(program.def_span(def), ty);
                 self.type_defaults(ty);
                 if let Some(default) = default {
-                    self.check(module, *default, ty, Place::Named(name));
+                    self.check(module, *default, ty, ValueContext::Named(name));
                 }
                 self.refinement(refinement.as_ref(), ty);
                 ty.clone()
             }
             DefKind::Let { ty: Some(ty), value } => {
                 self.type_defaults(ty);
-                self.check(module, *value, ty, Place::Named(name));
+                self.check(module, *value, ty, ValueContext::Named(name));
                 ty.clone()
             }
             DefKind::Let { ty: None, value } => self.infer(module, *value),
@@ -116,13 +116,13 @@ impl Checker<'_> {
         }
         for param in params {
             if let Some(default) = param.default {
-                self.check(module, default, &param.ty, Place::Named(param.name));
+                self.check(module, default, &param.ty, ValueContext::Named(param.name));
             }
         }
         self.locals.extend(params.iter().map(|param| param.ty.clone()));
         match ret {
             Some(ret) => {
-                self.check(module, body, ret, Place::Unnamed);
+                self.check(module, body, ret, ValueContext::Unnamed);
                 ret.clone()
             }
             None => self.infer(module, body),
@@ -141,7 +141,7 @@ impl Checker<'_> {
     fn schema_defaults(&mut self, schema: &RecordTy) {
         for field in &schema.fields {
             if let Some(default) = field.default {
-                self.check(default.module, default.expr, &field.ty, Place::Named(field.name));
+                self.check(default.module, default.expr, &field.ty, ValueContext::Named(field.name));
             }
             self.refinement(field.refinement.as_ref(), &field.ty);
             self.type_defaults(&field.ty);
@@ -152,10 +152,10 @@ impl Checker<'_> {
         let Some(refinement) = refinement else { return };
         let outer = std::mem::replace(&mut self.base, self.locals.len());
         self.locals.push(ty.clone());
-        self.check(refinement.module, refinement.condition, &Ty::Bool, Place::Computed);
+        self.check(refinement.module, refinement.condition, &Ty::Bool, ValueContext::Computed);
         if let Some(message) = refinement.message {
             self.assuming(refinement.module, refinement.condition, false, |checker| {
-                checker.check(refinement.module, message, &Ty::Str, Place::Unnamed);
+                checker.check(refinement.module, message, &Ty::Str, ValueContext::Unnamed);
             });
         }
         self.locals.truncate(self.base);
@@ -173,7 +173,7 @@ impl Checker<'_> {
             program.record_name(|| NameUse::new(at, Target::BuiltIn(BuiltIn::FieldOfCluster)));
             let text = program.names.text(*name);
             if text == "name" {
-                self.check(module, *value, &Ty::Str, Place::Named(*name));
+                self.check(module, *value, &Ty::Str, ValueContext::Named(*name));
                 continue;
             }
             let ty = self.infer(module, *value);

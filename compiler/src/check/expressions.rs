@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::blocks::CommonType;
-use super::{Checker, MAX_DEPENDENCY_DEPTH, Place};
+use super::{Checker, MAX_DEPENDENCY_DEPTH, ValueContext};
 use crate::diagnostics;
 use crate::hir::{Expr, ExprId, Item, Piece, UnaryOp};
 use crate::types::{Lit, Ty, general};
@@ -63,7 +63,7 @@ impl Checker<'_> {
             }
             Expr::Unary { op, operand } => {
                 let ty = if *op == UnaryOp::Not { Ty::Bool } else { Ty::Int };
-                self.check(module, *operand, &ty, Place::Computed);
+                self.check(module, *operand, &ty, ValueContext::Computed);
                 ty
             }
             Expr::Binary { op, left, right } => self.binary(module, expr, *op, *left, *right),
@@ -80,7 +80,7 @@ impl Checker<'_> {
                 self.collection(module, expr, elements, Ty::List)
             }
             Expr::If { condition, then, otherwise } => {
-                self.check(module, *condition, &Ty::Bool, Place::Computed);
+                self.check(module, *condition, &Ty::Bool, ValueContext::Computed);
                 let a = self.assuming(module, *condition, true, |checker| checker.infer(module, *then));
                 let b = self.assuming(module, *condition, false, |checker| checker.infer(module, *otherwise));
                 self.joined(module, expr, (&a, *then), (&b, *otherwise))
@@ -101,7 +101,7 @@ impl Checker<'_> {
     }
 
     /// Checks an expression against an expected type.
-    pub(crate) fn check(&mut self, module: u16, expr: ExprId, wanted: &Ty, place: Place) {
+    pub(crate) fn check(&mut self, module: u16, expr: ExprId, wanted: &Ty, place: ValueContext) {
         if self.depth >= MAX_DEPENDENCY_DEPTH {
             self.too_deep(self.program.expr_span(module, expr));
             self.mark_error(module, expr);
@@ -115,7 +115,7 @@ impl Checker<'_> {
         self.depth -= 1;
     }
 
-    fn check_inner(&mut self, module: u16, expr: ExprId, wanted: &Ty, place: Place) {
+    fn check_inner(&mut self, module: u16, expr: ExprId, wanted: &Ty, place: ValueContext) {
         let program = self.program;
         let target = match program.strip(wanted) {
             Ty::Opt(inner) => program.strip(inner),
@@ -132,7 +132,7 @@ impl Checker<'_> {
                 self.map_entries(module, items, value);
             }
             (Expr::If { condition, then, otherwise }, _) => {
-                self.check(module, *condition, &Ty::Bool, Place::Computed);
+                self.check(module, *condition, &Ty::Bool, ValueContext::Computed);
                 self.assuming(module, *condition, true, |checker| checker.check(module, *then, wanted, place));
                 self.assuming(module, *condition, false, |checker| checker.check(module, *otherwise, wanted, place));
             }

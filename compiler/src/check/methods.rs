@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::secrets::COMPUTED;
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{BuiltIn, ExprId, Program, Target};
 use crate::names::Name;
@@ -104,7 +104,7 @@ impl Checker<'_> {
         self.record_access(module, name, name_start, Target::BuiltIn(BuiltIn::Method));
         for (index, arg) in args.iter().enumerate() {
             match method.params.get(index) {
-                Some(param) => self.check(module, *arg, param, Place::Named(name)),
+                Some(param) => self.check(module, *arg, param, ValueContext::Named(name)),
                 None => drop(self.infer(module, *arg)),
             }
         }

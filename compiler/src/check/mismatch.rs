@@ -3,7 +3,7 @@
 use kit_lang::Span;
 
 use super::literals::literal_hint;
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{Binding, Expr, ExprId, Program};
 use crate::report::DiagnosticExt as _;
@@ -11,7 +11,7 @@ use crate::types::{Lit, Ty, general, widen};
 
 impl Checker<'_> {
     /// Reports a value of type `found` where `expected` is needed.
-    pub(super) fn mismatch(&mut self, module: u16, expr: ExprId, expected: &Ty, found: &Ty, place: Place) {
+    pub(super) fn mismatch(&mut self, module: u16, expr: ExprId, expected: &Ty, found: &Ty, place: ValueContext) {
         self.mark_error(module, expr);
         let program = self.program;
         let span = program.expr_span(module, expr);
@@ -20,8 +20,8 @@ impl Checker<'_> {
             return;
         }
         let subject = match place {
-            Place::Named(name) => program.names.text(name),
-            Place::Unnamed | Place::Computed => "",
+            ValueContext::Named(name) => program.names.text(name),
+            ValueContext::Unnamed | ValueContext::Computed => "",
         };
         let value = self.expr(module, expr);
         let expected = match program.strip(expected) {

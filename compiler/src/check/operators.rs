@@ -3,7 +3,7 @@
 use std::rc::Rc;
 
 use super::secrets::COMPUTED;
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{BinaryOp, DefKind, Expr, ExprId, Item};
 use crate::names::own;
@@ -39,17 +39,17 @@ impl Checker<'_> {
                         return Ty::Error;
                     }
                 }
-                self.check(module, left, &Ty::Bool, Place::Computed);
+                self.check(module, left, &Ty::Bool, ValueContext::Computed);
                 self.assuming(module, left, op == BinaryOp::And, |checker| {
-                    checker.check(module, right, &Ty::Bool, Place::Computed);
+                    checker.check(module, right, &Ty::Bool, ValueContext::Computed);
                 });
                 return Ty::Bool;
             }
             BinaryOp::Range => {
                 let before = self.report.count();
-                self.check(module, left, &Ty::Int, Place::Computed);
+                self.check(module, left, &Ty::Int, ValueContext::Computed);
                 if self.report.count() == before {
-                    self.check(module, right, &Ty::Int, Place::Computed);
+                    self.check(module, right, &Ty::Int, ValueContext::Computed);
                 }
                 return Ty::List(Rc::new(Ty::Int));
             }
@@ -61,8 +61,8 @@ impl Checker<'_> {
             (op, self.expr(module, right))
             && let ty @ (Ty::Bytes | Ty::Duration | Ty::Percent | Ty::Ip) = base(program.strip(&left_ty))
         {
-            self.check(module, *first, &ty, Place::Computed);
-            self.check(module, *last, &ty, Place::Computed);
+            self.check(module, *first, &ty, ValueContext::Computed);
+            self.check(module, *last, &ty, ValueContext::Computed);
             return Ty::Bool;
         }
         let right_ty = self.infer(module, right);
@@ -88,8 +88,8 @@ impl Checker<'_> {
                 (is_ordered && a == b).then_some(Ty::Bool)
             }
             BinaryOp::Eq | BinaryOp::NotEq => {
-                let is_presence = (matches!(a, Ty::None) && self.may_lack(module, right))
-                    || (matches!(b, Ty::None) && self.may_lack(module, left));
+                let is_presence = (matches!(a, Ty::None) && self.is_optional_identity(module, right))
+                    || (matches!(b, Ty::None) && self.is_optional_identity(module, left));
                 (is_presence || program.comparable(&left_ty, &right_ty)).then_some(Ty::Bool)
             }
             BinaryOp::In => {
@@ -184,8 +184,8 @@ impl Checker<'_> {
                 _ => vec![literal],
             };
             let place = match self.expr(module, path) {
-                Expr::Def(def) => Place::Named(program.def(*def).name),
-                _ => Place::Unnamed,
+                Expr::Def(def) => ValueContext::Named(program.def(*def).name),
+                _ => ValueContext::Unnamed,
             };
             for expr in literals {
                 let literal = match self.expr(module, expr) {
@@ -205,7 +205,7 @@ impl Checker<'_> {
         let inner = match program.strip(left.1) {
             Ty::Opt(inner) => (**inner).clone(),
             Ty::None => return right.1.clone(),
-            other if self.may_lack(module, left.0) => other.clone(),
+            other if self.is_optional_identity(module, left.0) => other.clone(),
             _ => {
                 let span = program.expr_span(module, left.0);
                 let is_index = matches!(self.expr(module, left.0), Expr::Index { .. });
@@ -234,7 +234,7 @@ impl Checker<'_> {
     }
 
     /// True for the IP or volume of a member. Conditions may compare it with `none`, also if all current members have one.
-    fn may_lack(&mut self, module: u16, expr: ExprId) -> bool {
+    fn is_optional_identity(&mut self, module: u16, expr: ExprId) -> bool {
         let Expr::Field { base, name, .. } = self.expr(module, expr) else { return false };
         if !matches!(*name, own::IP | own::VOLUME) || !self.is_path(module, *base) {
             return false;

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use kit_lang::Span;
 
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{Arm, BinaryOp, Expr, ExprId, Pattern, Program, UnaryOp};
 use crate::types::{Lit, Ty, widen};
@@ -37,7 +37,7 @@ impl<'a> Checker<'a> {
         expr: ExprId,
         value: ExprId,
         arms: &'a [Arm],
-        wanted: Option<(&Ty, Place)>,
+        wanted: Option<(&Ty, ValueContext)>,
     ) -> Ty {
         let program = self.program;
         // In the arm of one value, a nested `match` of the same path is not an error.

@@ -9,12 +9,12 @@ use crate::types::Ty;
 use crate::walk::parts_of_expr;
 
 /// Constants of a module that depend on a parameter, a resource or a group, and the first of these.
-type OfCluster = BTreeMap<u32, DefRef>;
+type ClusterDependent = BTreeMap<u32, DefRef>;
 
 impl Checker<'_> {
     pub(super) fn constants_of_cluster(&mut self) {
         let program = self.program;
-        let mut known: BTreeMap<u16, OfCluster> = BTreeMap::new();
+        let mut known: BTreeMap<u16, ClusterDependent> = BTreeMap::new();
         for (constant, span) in &program.hidden_constants {
             let of_cluster = known.entry(constant.module).or_insert_with(|| of_cluster(program, constant.module));
             if !of_cluster.contains_key(&constant.index) {
@@ -51,7 +51,7 @@ impl Checker<'_> {
 
     fn check_constant(
         &mut self,
-        known: &mut BTreeMap<u16, OfCluster>,
+        known: &mut BTreeMap<u16, ClusterDependent>,
         module: u16,
         expr: ExprId,
         constant: DefRef,
@@ -97,8 +97,8 @@ fn constants_in(program: &Program, module: u16, mut left: Vec<ExprId>) -> Vec<(E
 }
 
 /// Finds the constants that depend on a parameter, a resource or a group, in linear time.
-fn of_cluster(program: &Program, module: u16) -> OfCluster {
-    let mut found = OfCluster::new();
+fn of_cluster(program: &Program, module: u16) -> ClusterDependent {
+    let mut found = ClusterDependent::new();
     let mut users: BTreeMap<u32, Vec<u32>> = BTreeMap::new();
     for (index, def) in (0..).zip(&program.module(module).defs) {
         let DefKind::Let { value, .. } = &def.kind else { continue };

@@ -1,6 +1,6 @@
 //! Variables of scripts.
 
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{Expr, ExprId, Item};
 use crate::types::{Ty, general};
@@ -15,7 +15,7 @@ impl Checker<'_> {
                     (Some(program.names.text(*name)), program.span(module, *span), *value)
                 }
                 Item::Entry { key, value } => {
-                    checker.check(module, *key, &Ty::Str, Place::Unnamed);
+                    checker.check(module, *key, &Ty::Str, ValueContext::Unnamed);
                     let name = match checker.expr(module, *key) {
                         Expr::Str(text) => Some(&**text),
                         _ => None,

@@ -2,7 +2,7 @@
 
 use kit_lang::{Diagnostic, Span};
 
-use super::{Checker, Place};
+use super::{Checker, ValueContext};
 use crate::diagnostics;
 use crate::hir::{BinaryOp, Expr, ExprId};
 use crate::types::Ty;
@@ -39,15 +39,17 @@ impl Checker<'_> {
         expr: ExprId,
         expected: &Ty,
         found: &Ty,
-        place: Place,
+        place: ValueContext,
     ) -> Option<Diagnostic> {
         let program = self.program;
         let span = program.expr_span(module, expr);
         if program.holds_secret(found) && !program.holds_secret(expected) {
             return Some(match place {
-                Place::Computed => diagnostics::secret_used(span, COMPUTED),
-                Place::Unnamed => diagnostics::secret_shown(span, "this value"),
-                Place::Named(name) => diagnostics::secret_shown(span, &format!("`{}`", program.names.text(name))),
+                ValueContext::Computed => diagnostics::secret_used(span, COMPUTED),
+                ValueContext::Unnamed => diagnostics::secret_shown(span, "this value"),
+                ValueContext::Named(name) => {
+                    diagnostics::secret_shown(span, &format!("`{}`", program.names.text(name)))
+                }
             });
         }
         let expected = match program.strip(expected) {

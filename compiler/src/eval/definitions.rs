@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use kit_lang::Diagnostic;
 
-use super::{ErrorSite, Evaluator, GivenValue, Mode, Slot, Task};
+use super::{ErrorSite, Evaluator, InputValue, Mode, Slot, Task};
 use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, ExprRef, Refinement};
 use crate::report::DiagnosticExt as _;
@@ -44,7 +44,7 @@ impl Evaluator<'_> {
                 }
                 if let Some(given) = self.params.get(&def.index).filter(|_| def.module == 0) {
                     // Values of a parameter file have origins of their own.
-                    let is_written = matches!(given.value, GivenValue::Written(..));
+                    let is_written = matches!(given.value, InputValue::Written(..));
                     let site = ErrorSite {
                         mismatch: codes::PARAM_TYPE,
                         refinement: codes::PARAM_REFINED,
@@ -54,8 +54,8 @@ impl Evaluator<'_> {
                     };
                     let name = program.names.text(program.def(def).name);
                     let value = match &given.value {
-                        GivenValue::Known(value) => value.clone(),
-                        GivenValue::Written(module, value) => {
+                        InputValue::Known(value) => value.clone(),
+                        InputValue::Written(module, value) => {
                             let origin = Origin { kind: OriginKind::Param, module: 0, index: def.index };
                             Value { origin, ..self.eval(*module, *value) }
                         }

@@ -16,7 +16,7 @@ use rustc_hash::FxHasher;
 
 use super::eval_stack::Task;
 use super::loop_cache::Invariants;
-use super::{ErrorSite, Evaluator, Leads, MAX_ELEMENTS, Mode, RecordedGroup, RecordedValues, Slot};
+use super::{ErrorSite, Evaluator, LeaderGroup, MAX_ELEMENTS, Mode, RecordedGroup, RecordedValues, Slot};
 use crate::codes;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, Program, ROLE_VARIABLES};
 use crate::names::{Name, own};
@@ -110,11 +110,11 @@ impl<'a> Evaluator<'a> {
         // Errors in resources come before errors in the groups that use them.
         self.resources(0, provider, Kind::ProviderResource);
         // If the leading group has errors, the rules of other groups do not depend on it.
-        if let Leads::Group(leader, _) = self.leads {
+        if let LeaderGroup::Group(leader, _) = self.leads {
             let before = self.report.count();
             self.group(leader, provider);
             if self.report.count() > before {
-                self.leads = Leads::Unknown;
+                self.leads = LeaderGroup::Unknown;
             }
         }
         self.declarations(0, provider);
@@ -853,13 +853,15 @@ impl<'a> Evaluator<'a> {
                 ip
             }
             (ResourceKind::Member, "ip") => match self.member_value(def, resource.index) {
-                Some(member) if self.lacks_own(def, resource.index, name, &member.ip) => self.not_there(name, origin),
+                Some(member) if self.lacks_own(def, resource.index, name, &member.ip) => {
+                    self.missing_identity(name, origin)
+                }
                 Some(member) => member.ip.clone(),
                 None => Value::new(Data::Error, origin),
             },
             (ResourceKind::Member, "volume") => match self.member_value(def, resource.index) {
                 Some(member) if self.lacks_own(def, resource.index, name, &member.volume) => {
-                    self.not_there(name, origin)
+                    self.missing_identity(name, origin)
                 }
                 Some(member) => match &member.volume.data {
                     Data::Config(_) => {
@@ -916,7 +918,7 @@ impl<'a> Evaluator<'a> {
         self.checked.group(self.program.written_def(def)).is_some_and(|info| info.owns(id, field))
     }
 
-    fn not_there(&mut self, field: Name, origin: Origin) -> Value {
+    fn missing_identity(&mut self, field: Name, origin: Origin) -> Value {
         let (span, field) = (self.origin_span(origin), self.program.names.text(field));
         self.report.error(codes::MAY_BE_NONE, span, || format!("the `{field}` of this member is `none`"));
         Value::new(Data::Error, origin)
@@ -1284,15 +1286,15 @@ impl<'a> Evaluator<'a> {
             None => missing.clone(),
         };
         let leads = match self.leads {
-            Leads::Group(leader, origin) if leader == def => Value::new(Data::Bool(true), origin),
-            Leads::Group(..) | Leads::None => Value::new(Data::Bool(false), origin),
-            Leads::Unknown => Value::new(Data::Error, origin),
+            LeaderGroup::Group(leader, origin) if leader == def => Value::new(Data::Bool(true), origin),
+            LeaderGroup::Group(..) | LeaderGroup::None => Value::new(Data::Bool(false), origin),
+            LeaderGroup::Unknown => Value::new(Data::Error, origin),
         };
         let machines = if is_used(MACHINES) { self.machine_records(def) } else { missing.clone() };
         let leader = match self.leads {
             _ if !is_used(LEADER) => missing.clone(),
-            Leads::Group(leader, _) => self.first_machine(leader),
-            Leads::None | Leads::Unknown => self.first_machine(def),
+            LeaderGroup::Group(leader, _) => self.first_machine(leader),
+            LeaderGroup::None | LeaderGroup::Unknown => self.first_machine(def),
         };
         let reads_secrets = if is_used(READS_SECRETS) { self.reads_secrets(def) } else { missing.clone() };
         let sets_role = match is_used(SETS_ROLE) {

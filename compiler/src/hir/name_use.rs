@@ -35,7 +35,7 @@ pub(crate) enum BuiltIn {
     Attribute,
     Method,
     OfGroup,
-    OfMember,
+    MemberVolume,
     FieldOfGroup,
     FieldOfCluster,
 }

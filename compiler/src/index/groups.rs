@@ -12,7 +12,7 @@ use crate::value::{Data, ResourceKind};
 
 /// A group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GroupSeen {
+pub struct GroupDescription {
     /// Its name.
     pub name: String,
     /// The place of its name.
@@ -24,14 +24,14 @@ pub struct GroupSeen {
     /// True if the number is a literal or follows from the members.
     pub has_members: bool,
     /// Its members.
-    pub members: Vec<MemberSeen>,
+    pub members: Vec<MemberDescription>,
     /// The networks of its machines, if they are known.
     pub networks: Vec<IpNet>,
 }
 
 /// A member of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberSeen {
+pub struct MemberDescription {
     /// Its ID.
     pub id: String,
     /// The place of the ID. Members of a `for` have the same place.
@@ -43,13 +43,13 @@ pub struct MemberSeen {
 impl Index {
     /// The groups of a file.
     #[must_use]
-    pub fn groups(&self) -> Vec<GroupSeen> {
+    pub fn groups(&self) -> Vec<GroupDescription> {
         self.own_groups().map(|(def, recorded)| self.group(*def, recorded)).collect()
     }
 
     /// The group with its name at a place.
     #[must_use]
-    pub fn group_at(&self, name: Span) -> Option<GroupSeen> {
+    pub fn group_at(&self, name: Span) -> Option<GroupDescription> {
         let (def, recorded) = self.own_groups().find(|(def, _)| self.program.def_span(**def) == name)?;
         Some(self.group(*def, recorded))
     }
@@ -58,13 +58,13 @@ impl Index {
         self.values.groups.iter().filter(|(def, _)| def.module == 0)
     }
 
-    fn group(&self, def: DefRef, recorded: &RecordedGroup) -> GroupSeen {
+    fn group(&self, def: DefRef, recorded: &RecordedGroup) -> GroupDescription {
         let program = &self.program;
         let role = match &program.def(def).kind {
             DefKind::Group { role, .. } => role.map(|role| program.path_of(role)),
             _ => None,
         };
-        let members = recorded.members.iter().map(|(id, span, ip)| MemberSeen {
+        let members = recorded.members.iter().map(|(id, span, ip)| MemberDescription {
             id: id.to_string(),
             span: *span,
             ip: match ip.as_ref().map(|ip| &ip.data) {
@@ -72,7 +72,7 @@ impl Index {
                 _ => None,
             },
         });
-        GroupSeen {
+        GroupDescription {
             name: program.names.text(program.def(def).name).to_owned(),
             span: program.def_span(def),
             role,

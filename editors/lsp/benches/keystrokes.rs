@@ -29,7 +29,7 @@ const SIZES: [(usize, usize, Duration); 3] = [
 ];
 
 /// Interval between measurements of the machine's speed.
-const BETWEEN_LOOKS: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Number of edits in the memory benchmark.
 const EDITS: usize = 10_000;
@@ -138,7 +138,7 @@ fn keystrokes(text: &str, (line, column): (usize, usize), edits: usize) -> (Vec<
     while taken.len() < edits {
         let first = taken.len();
         let began = Instant::now();
-        while taken.len() < edits && began.elapsed() < BETWEEN_LOOKS {
+        while taken.len() < edits && began.elapsed() < POLL_INTERVAL {
             let pressed = Instant::now();
             edit(&mut client, &path, taken.len(), line, column);
             client.next_diagnostics(&url(&path));

@@ -14,7 +14,7 @@ use crate::server::RequestError;
 use crate::state::State;
 use crate::text::Encoding;
 use crate::view::View;
-use crate::workspace::{Place, programs, references_to};
+use crate::workspace::{DeclarationSite, programs, references_to};
 
 pub(crate) fn prepare(
     state: &mut State,
@@ -36,7 +36,7 @@ pub(crate) fn incoming(
 ) -> Result<Option<Vec<CallHierarchyIncomingCall>>, RequestError> {
     let view = View::new(state, &params.item.uri)?;
     let offset = view.offset(params.item.selection_range.start);
-    let Some(place) = Place::at(&view, offset) else { return Ok(None) };
+    let Some(place) = DeclarationSite::at(&view, offset) else { return Ok(None) };
     let calls = references_to(state, &view, &place).into_iter().filter(|found| !found.declares);
     let mut all: Vec<CallHierarchyIncomingCall> = Vec::new();
     let programs = programs(state);

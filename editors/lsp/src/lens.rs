@@ -1,6 +1,6 @@
 //! Code lenses: how many losses a group of managers survives.
 
-use kit_compiler::GroupSeen;
+use kit_compiler::GroupDescription;
 use lsp_types::{CodeLens, CodeLensParams, Command};
 
 use crate::labels;
@@ -25,7 +25,7 @@ pub(crate) fn lenses(state: &mut State, params: CodeLensParams) -> Result<Option
     Ok(Some(lenses.collect()))
 }
 
-fn title(group: &GroupSeen) -> Option<String> {
+fn title(group: &GroupDescription) -> Option<String> {
     // Other groups show their machine count as an inlay hint.
     let count = group.count.filter(|_| group.role.as_deref() == Some(VOTERS))?;
     // A majority must remain.

@@ -8,7 +8,7 @@ use lsp_types::{
 use crate::server::RequestError;
 use crate::state::State;
 use crate::view::View;
-use crate::workspace::{Place, references_to};
+use crate::workspace::{DeclarationSite, references_to};
 
 pub(crate) fn definition(
     state: &mut State,
@@ -36,7 +36,7 @@ pub(crate) fn references(state: &mut State, params: ReferenceParams) -> Result<O
     let at = params.text_document_position;
     let view = View::new(state, &at.text_document.uri)?;
     let offset = view.offset(at.position);
-    let Some(place) = Place::at(&view, offset) else { return Ok(None) };
+    let Some(place) = DeclarationSite::at(&view, offset) else { return Ok(None) };
     let found = references_to(state, &view, &place);
     let wanted = found.into_iter().filter(|found| params.context.include_declaration || !found.declares);
     Ok(Some(wanted.map(|found| found.location).collect()))

@@ -14,7 +14,7 @@ use crate::program::Program;
 use crate::server::RequestError;
 use crate::state::State;
 use crate::view::View;
-use crate::workspace::{Place, programs, references_to};
+use crate::workspace::{DeclarationSite, programs, references_to};
 
 /// Maximum number of files listed in a message.
 const MAX_NAMED: usize = 5;
@@ -45,7 +45,7 @@ pub(crate) fn rename(state: &mut State, params: RenameParams) -> Result<Option<W
     let kind = renameable_kind(&view, offset)?;
     let new = params.new_name;
     check_name(&new, kind)?;
-    let Some(place) = Place::at(&view, offset) else { return Ok(None) };
+    let Some(place) = DeclarationSite::at(&view, offset) else { return Ok(None) };
     if let Some(why) = name_conflict(&view, offset, &new, kind).or_else(|| syntax_errors(state, &view, &place, kind)) {
         return Err(RequestError::new(ErrorCode::RequestFailed, why));
     }
@@ -167,7 +167,7 @@ fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Optio
 }
 
 /// Returns an error message if a file that may contain the name has syntax errors.
-fn syntax_errors(state: &mut State, view: &View, place: &Place, kind: SymbolKind) -> Option<String> {
+fn syntax_errors(state: &mut State, view: &View, place: &DeclarationSite, kind: SymbolKind) -> Option<String> {
     let mut concerned = vec![view.program.clone()];
     if !is_file_local(kind) {
         let uses =

@@ -22,22 +22,22 @@ const SKIPPED_DIRECTORIES: [&str; 3] = ["target", "node_modules", kit_loader::CO
 
 /// Location of a declaration, as URL and byte offset. Identifies a symbol across programs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct DeclarationSite {
     pub(crate) url: Url,
     pub(crate) start: u32,
     /// The name is valid only in its own file, like the name of a used module.
     pub(crate) only_here: bool,
 }
 
-impl Place {
+impl DeclarationSite {
     /// The declaration of the name at an offset; `None` if it is in no file.
-    pub(crate) fn at(view: &View, offset: u32) -> Option<Place> {
+    pub(crate) fn at(view: &View, offset: u32) -> Option<DeclarationSite> {
         let index = view.index()?;
         let name = view.use_at(offset)?;
         let only_here = index.kind(&name.symbol).0 == kit_compiler::SymbolKind::Module;
         let declared = view.program.declared(&name.symbol)?;
         let url = view.program.urls.get(&declared.source)?.clone();
-        Some(Place { url, start: declared.start, only_here })
+        Some(DeclarationSite { url, start: declared.start, only_here })
     }
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct Reference {
 }
 
 /// Finds all references to a symbol in the current file and in all workspace files.
-pub(crate) fn references_to(state: &mut State, view: &View, place: &Place) -> Vec<Reference> {
+pub(crate) fn references_to(state: &mut State, view: &View, place: &DeclarationSite) -> Vec<Reference> {
     let mut all = references_in(&view.program, place, view.encoding);
     if place.only_here {
         return all;
@@ -68,7 +68,7 @@ pub(crate) fn references_to(state: &mut State, view: &View, place: &Place) -> Ve
 
 /// References in the document of a program, and in the declaring file. The declaring file is included because it may be
 /// read-only, such as a standard library module, and then is not a program of its own.
-fn references_in(program: &Program, place: &Place, encoding: Encoding) -> Vec<Reference> {
+fn references_in(program: &Program, place: &DeclarationSite, encoding: Encoding) -> Vec<Reference> {
     let Some(index) = &program.index else { return Vec::new() };
     let mut all = Vec::new();
     for name in program.urls.keys().flat_map(|source| index.uses(*source)) {

@@ -4,7 +4,7 @@ use crate::tree_builder::Checkpoint;
 
 use super::{ExprFrame, Frame, FrameKind, MAX_HEIGHT, Operator, OperatorKind, TreeBuilder};
 use crate::precedence::{self, Precedence};
-use crate::syntax_error::{Expected, Place, Problem};
+use crate::syntax_error::{ErrorContext, Expected, Problem};
 use crate::syntax_kind::SyntaxKind;
 
 impl TreeBuilder<'_> {
@@ -171,7 +171,7 @@ impl TreeBuilder<'_> {
             }
         } else {
             self.reduce_all();
-            self.report(Problem::Unexpected(Place::AfterItem), start, start + "then".len());
+            self.report(Problem::Unexpected(ErrorContext::AfterItem), start, start + "then".len());
         }
         self.next_operand();
     }
@@ -190,7 +190,7 @@ impl TreeBuilder<'_> {
             let takes_message = self.expr_belongs_to_condition();
             match self.expr() {
                 Some(expr) if takes_message && !expr.in_message => expr.in_message = true,
-                _ => self.report(Problem::Unexpected(Place::AfterItem), start, start + "else".len()),
+                _ => self.report(Problem::Unexpected(ErrorContext::AfterItem), start, start + "else".len()),
             }
         }
         self.next_operand();

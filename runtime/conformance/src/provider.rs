@@ -31,11 +31,11 @@ pub trait CloudWorld: Send + Sync {
     /// Waits for this time.
     async fn pass(&self, ms: u64);
     /// Maximum time until a listing shows a change.
-    fn patience_ms(&self) -> u64;
+    fn timeout_ms(&self) -> u64;
 }
 
 /// Number of observations during the maximum time.
-const LOOKS: u64 = 40;
+const ATTEMPTS: u64 = 40;
 
 static CALLS: AtomicU64 = AtomicU64::new(1);
 
@@ -73,14 +73,14 @@ async fn list(world: &impl CloudWorld) -> Inventory {
 
 /// Waits until a complete listing shows `what`.
 async fn until<T>(world: &impl CloudWorld, what: &str, see: impl Fn(&Inventory) -> Option<T>) -> T {
-    for _ in 0..=LOOKS {
+    for _ in 0..=ATTEMPTS {
         let inventory = list(world).await;
         if let Some(seen) = see(&inventory).filter(|_| inventory.complete) {
             return seen;
         }
-        world.pass(world.patience_ms().div_ceil(LOOKS)).await;
+        world.pass(world.timeout_ms().div_ceil(ATTEMPTS)).await;
     }
-    panic!("no {what} within {} ms: {:#?}", world.patience_ms(), list(world).await);
+    panic!("no {what} within {} ms: {:#?}", world.timeout_ms(), list(world).await);
 }
 
 fn request_of(world: &impl CloudWorld, id: &str, generation: u64, ip: u8, has_volume: bool) -> MachineRequest {
@@ -208,7 +208,7 @@ pub async fn refused_lease_check_sends_nothing(world: &impl CloudWorld) {
     let create = call(&"contract.a".into(), create(&request(world, "a", 1, 1)));
     let outcome = world.provider().send(&world.uid(), &create, &|| Err("no lease".to_owned())).await;
     assert_eq!(outcome, Outcome::NotSent("no lease".to_owned()));
-    world.pass(world.patience_ms()).await;
+    world.pass(world.timeout_ms()).await;
     assert!(list(world).await.machines.is_empty());
 }
 
@@ -216,7 +216,7 @@ pub async fn refused_lease_check_sends_nothing(world: &impl CloudWorld) {
 pub async fn token_creates_one_machine(world: &impl CloudWorld) {
     let machine = running(world, "a", 1).await;
     done(world, create(&request(world, "a", 1, 1))).await;
-    world.pass(world.patience_ms()).await;
+    world.pass(world.timeout_ms()).await;
     let machines = list(world).await.machines;
     assert_eq!(machines.iter().map(|machine| &machine.id).collect::<Vec<_>>(), [&machine]);
 }
@@ -225,7 +225,7 @@ pub async fn token_creates_one_machine(world: &impl CloudWorld) {
 pub async fn token_creates_one_volume(world: &impl CloudWorld) {
     let made = volume(world, "a").await;
     done(world, create_volume(world, "a")).await;
-    world.pass(world.patience_ms()).await;
+    world.pass(world.timeout_ms()).await;
     let volumes = list(world).await.volumes;
     assert_eq!(volumes.iter().map(|volume| &volume.id).collect::<Vec<_>>(), [&made.id]);
 }
@@ -244,7 +244,7 @@ pub async fn token_returns_a_terminated_machine(world: &impl CloudWorld) {
     let machine = running(world, "a", 1).await;
     terminated(world, "a", &machine).await;
     done(world, create(&request(world, "a", 1, 1))).await;
-    world.pass(world.patience_ms()).await;
+    world.pass(world.timeout_ms()).await;
     let machines = list(world).await.machines;
     assert!(machines.iter().all(|machine| machine.state.is_terminal()), "{machines:#?}");
 }
@@ -255,7 +255,7 @@ pub async fn ip_address_is_in_use_until_termination(world: &impl CloudWorld) {
     let again = create(&request(world, "a", 2, 1));
     assert_eq!(refused(world, again.clone()).await.class, ErrorClass::Conflict);
     done(world, Action::TerminateMachine { machine }).await;
-    for _ in 0..=LOOKS {
+    for _ in 0..=ATTEMPTS {
         let outcome = send(world, again.clone()).await;
         let ended = live(&list(world).await, "a", MachineState::Terminated).is_some();
         match outcome {
@@ -266,7 +266,7 @@ pub async fn ip_address_is_in_use_until_termination(world: &impl CloudWorld) {
             Outcome::Refused(error) => assert_eq!(error.class, ErrorClass::Conflict),
             other => panic!("{other:?}"),
         }
-        world.pass(world.patience_ms().div_ceil(LOOKS)).await;
+        world.pass(world.timeout_ms().div_ceil(ATTEMPTS)).await;
     }
     panic!("the IP address is still in use");
 }
@@ -314,7 +314,7 @@ pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWor
     let (volume, machine) = attached(world, "a", 1).await;
     let other = running(world, "b", 2).await;
     refused(world, Action::ForceDetach { volume: volume.id, machine: other }).await;
-    world.pass(world.patience_ms()).await;
+    world.pass(world.timeout_ms()).await;
     let seen = list(world).await;
     assert_eq!(
         seen.volume_of(&volume.ownership.address).and_then(|held| held.holder()).expect("attached").machine,
@@ -326,7 +326,7 @@ pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWor
 pub async fn volume_survives_its_machine(world: &impl CloudWorld) {
     let (volume, machine) = attached(world, "a", 1).await;
     terminated(world, "a", &machine).await;
-    world.pass(world.patience_ms()).await;
+    world.pass(world.timeout_ms()).await;
     let address = &volume.ownership.address;
     if list(world).await.volume_of(address).is_some_and(|volume| volume.holder().is_some()) {
         done(world, Action::ForceDetach { volume: volume.id.clone(), machine }).await;

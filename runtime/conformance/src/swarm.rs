@@ -10,9 +10,9 @@ use kit_model::{
 #[async_trait]
 pub trait SwarmWorld: Send + Sync {
     /// Connection to a manager.
-    type Beside: LeaderDetector + SwarmControl + SpecStore;
+    type ManagerConnection: LeaderDetector + SwarmControl + SpecStore;
     /// Returns the three managers.
-    fn managers(&self) -> &[(Address, Self::Beside)];
+    fn managers(&self) -> &[(Address, Self::ManagerConnection)];
     /// Terminates the machine of a manager.
     async fn kill(&self, manager: &Address);
     /// Disconnects a manager from the others.
@@ -22,21 +22,21 @@ pub trait SwarmWorld: Send + Sync {
     /// Waits for this time.
     async fn pass(&self, ms: u64);
     /// Maximum time of an election and of the changes of node states after it.
-    fn patience_ms(&self) -> u64;
+    fn timeout_ms(&self) -> u64;
 }
 
 /// Number of observations during the maximum time.
-const LOOKS: u64 = 60;
+const ATTEMPTS: u64 = 60;
 
 /// Waits until `look` returns a value.
 async fn until<W: SwarmWorld, T>(world: &W, what: &str, observe: impl AsyncFn() -> Option<T>) -> T {
-    for _ in 0..=LOOKS {
+    for _ in 0..=ATTEMPTS {
         if let Some(seen) = observe().await {
             return seen;
         }
-        world.pass(world.patience_ms().div_ceil(LOOKS)).await;
+        world.pass(world.timeout_ms().div_ceil(ATTEMPTS)).await;
     }
-    panic!("no {what} within {} ms", world.patience_ms());
+    panic!("no {what} within {} ms", world.timeout_ms());
 }
 
 /// Returns the manager among `indices` that is the leader and lists the nodes.
@@ -164,7 +164,7 @@ pub async fn partitioned_leader_commits_nothing(world: &impl SwarmWorld) {
     assert!(!matches!(result, CommitResult::Committed(_)), "{result:?}");
     assert_eq!(cluster_state(world, new).await, before);
     world.mend().await;
-    world.pass(world.patience_ms()).await;
+    world.pass(world.timeout_ms()).await;
     let new = leader(world).await;
     let after = cluster_state(world, new).await;
     let late = matches!(result, CommitResult::Unknown(_)) && after.value == stale.value;
@@ -200,7 +200,7 @@ pub async fn nothing_is_committed_without_a_majority(world: &impl SwarmWorld) {
     for _ in 0..2 {
         let result = manager.update_state(before.version, &before.value).await;
         assert!(!matches!(result, CommitResult::Committed(_)), "{result:?}");
-        world.pass(world.patience_ms()).await;
+        world.pass(world.timeout_ms()).await;
     }
     assert_ne!(manager.observe().await, Leadership::Leader);
 }

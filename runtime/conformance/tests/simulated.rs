@@ -35,7 +35,7 @@ impl Simulated {
             *cloud = cluster.cloud;
         })
         .expect("written");
-        let managers = (1..=3).map(|number| (member(number), file.beside(member(number)))).collect();
+        let managers = (1..=3).map(|number| (member(number), file.on_member(member(number)))).collect();
         Self { provider: file.provider(), file, clock, managers, _directory: directory }
     }
 
@@ -106,14 +106,14 @@ impl CloudWorld for Simulated {
         self.advance(ms);
     }
 
-    fn patience_ms(&self) -> u64 {
+    fn timeout_ms(&self) -> u64 {
         10_000
     }
 }
 
 #[async_trait]
 impl SwarmWorld for Simulated {
-    type Beside = SimMember;
+    type ManagerConnection = SimMember;
 
     fn managers(&self) -> &[(Address, SimMember)] {
         &self.managers
@@ -135,7 +135,7 @@ impl SwarmWorld for Simulated {
         self.advance(ms);
     }
 
-    fn patience_ms(&self) -> u64 {
+    fn timeout_ms(&self) -> u64 {
         60_000
     }
 }

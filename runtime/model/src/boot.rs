@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::cluster_state::ServiceMember;
 use crate::identity::{Address, ClusterUid, Generation, NodeId, RevisionId};
 use crate::spec::ServiceScripts;
-use crate::ticket::{BootEntry, SwarmPin};
+use crate::ticket::{JoinCredentials, SwarmPin};
 
 /// Boot document. It has no time and no leader address, so every controller renders the same bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +48,7 @@ pub struct BootDocument {
     /// Join ticket and pinned managers. Missing for the first manager, and for machines of a quorum recovery. The sender adds this field, and
     /// it is not part of the hash.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub entry: Option<Box<BootEntry>>,
+    pub entry: Option<Box<JoinCredentials>>,
 }
 
 /// Identifies the disk of a machine, and tells if it may be formatted.
@@ -87,7 +87,7 @@ pub struct DataDisk {
 /// Boot report of a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum BootFinding {
+pub enum BootReport {
     /// It has the complete state of its node, and returns as this node.
     #[serde(rename = "returnable")]
     CanRejoin,

@@ -2,7 +2,7 @@
 
 /// Documentation page of a condition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReasonPage {
+pub struct ConditionPage {
     /// Stable code, such as `KIT7001`.
     pub code: &'static str,
     /// Title.
@@ -14,7 +14,7 @@ pub struct ReasonPage {
 macro_rules! pages {
     ($($code:literal: $title:literal,)*) => {
         /// Pages of all conditions, in order of code.
-        pub const REASONS: &[ReasonPage] = &[$(ReasonPage {
+        pub const REASONS: &[ConditionPage] = &[$(ConditionPage {
             code: $code,
             title: $title,
             page: include_str!(concat!("../codes/", $code, ".md")),

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::action::{Call, CallId, Outcome};
 use crate::autoscale::HookRun;
-use crate::boot::BootFinding;
+use crate::boot::BootReport;
 use crate::clock::Now;
 use crate::cluster_state::{ClusterState, StateError, Versioned};
 use crate::identity::{Address, BootId, ClusterUid, RevisionId};
@@ -37,7 +37,7 @@ pub struct Observation {
     /// Nodes of the Swarm, in a full observation.
     pub swarm: Option<Result<Arc<SwarmView>, String>>,
     /// Boot reports of machines, if this is the leader.
-    pub boot_findings: Vec<(Address, BootFinding)>,
+    pub boot_reports: Vec<(Address, BootReport)>,
     /// Claim of the cluster name, in a full observation.
     pub cluster_claim: Option<ClusterClaim>,
 }

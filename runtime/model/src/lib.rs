@@ -25,15 +25,14 @@ pub use ipnet::IpNet;
 pub use action::{Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome};
 pub use autoscale::{Autoscale, HOOK_TIMEOUT_MS, Hook, HookRun, Scaling};
 pub use boot::{
-    BootDisk, BootDocument, BootFinding, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders,
-    ServiceReport,
+    BootDisk, BootDocument, BootReport, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders, ServiceReport,
 };
 pub use clock::Now;
 pub use cluster_state::{
     Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState, MAX_STATE_BYTES, Operation,
     OperationKind, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned,
 };
-pub use codes::{REASONS, ReasonPage};
+pub use codes::{ConditionPage, REASONS};
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, RevisionId, SnapshotId,
@@ -54,7 +53,7 @@ pub use store::{CommitResult, StateVersion, StoreError};
 pub use swarm::{
     Availability, Claim, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeRole, NodeState, Reachability, SwarmView,
 };
-pub use ticket::{BootEntry, CaDigest, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey};
+pub use ticket::{CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey};
 pub use traits::{
     Admission, LeaderDetector, NewHost, Provider, ProviderError, SpecStore, StepLog, SwarmControl, VOLUME,
 };

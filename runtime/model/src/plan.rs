@@ -227,7 +227,8 @@ pub enum Condition {
     },
     #[serde(rename = "filling")]
     CreatingNodes {
-        whole: u32,
+        #[serde(rename = "whole")]
+        healthy: u32,
         of: u32,
     },
     VolumeUnknown {
@@ -572,7 +573,7 @@ impl fmt::Display for Condition {
             Self::TransferringLeadership => write!(f, "the Swarm leader is next: another manager takes over first"),
             Self::NodeUnknown { .. } => write!(f, "the Swarm does not report the state of its node yet"),
             Self::Demoting { node } => write!(f, "node {node} is being demoted"),
-            Self::CreatingNodes { whole, of } => write!(f, "{whole} of {of} nodes are ready; creating the others"),
+            Self::CreatingNodes { healthy, of } => write!(f, "{healthy} of {of} nodes are ready; creating the others"),
             Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),
             Self::NodeStillReady { node } => write!(f, "waiting until the Swarm reports node {node} as down"),
         }

@@ -188,7 +188,7 @@ impl CaDigest {
 
 /// Data with which a new machine joins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct BootEntry {
+pub struct JoinCredentials {
     /// Join ticket.
     pub ticket: Ticket,
     /// Expected managers.
@@ -263,7 +263,7 @@ mod tests {
 
     #[test]
     fn secrets_are_not_printed_but_serialized() {
-        let entry = BootEntry {
+        let entry = JoinCredentials {
             ticket: Ticket::of(&key(1), &"u".into(), &"managers.m2".into(), Generation(4)),
             pin: SwarmPin {
                 swarm: "s".to_owned(),
@@ -273,7 +273,7 @@ mod tests {
             },
         };
         let text = serde_json::to_string(&entry).unwrap();
-        assert_eq!(serde_json::from_str::<BootEntry>(&text).unwrap(), entry);
+        assert_eq!(serde_json::from_str::<JoinCredentials>(&text).unwrap(), entry);
         let hidden = entry.ticket.0.expose();
         assert!(text.contains(hidden) && !format!("{entry:?} {:?}", key(1)).contains(hidden));
         let nonce = Nonce::new([7; 16]);

@@ -16,7 +16,7 @@ use crate::inventory::{ClusterClaim, Inventory, Snapshot};
 use crate::spec::Spec;
 use crate::store::{CommitResult, StateVersion, StoreError};
 use crate::swarm::{Leadership, SwarmView};
-use crate::ticket::BootEntry;
+use crate::ticket::JoinCredentials;
 
 /// Final check of a provider before it sends a signed request. An error has the reason why the request must not be sent.
 pub type Admission<'a> = &'a (dyn Fn() -> Result<(), String> + Send + Sync);
@@ -158,7 +158,7 @@ pub trait SwarmControl: Send + Sync {
 
     /// Returns the join ticket and the pinned managers for a boot document. It is the same until the CA of the Swarm changes. `None` for
     /// machines that do not join.
-    async fn entry(&self, _boot: &BootDocument) -> Result<Option<BootEntry>, String> {
+    async fn entry(&self, _boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
         Ok(None)
     }
 }

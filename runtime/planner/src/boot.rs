@@ -2,7 +2,7 @@
 
 use kit_graph::sha256_hex;
 use kit_model::{
-    Address, BootDisk, BootDocument, BootFinding, ClusterState, ClusterUid, Generation, NewNodeReason, NodeId,
+    Address, BootDisk, BootDocument, BootReport, ClusterState, ClusterUid, Generation, NewNodeReason, NodeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -71,11 +71,11 @@ pub enum BootStep {
     /// Starts Docker, and joins the Swarm as `entry` says.
     Start {
         /// Report to the leader.
-        finding: BootFinding,
+        finding: BootReport,
         /// Record to write to the volume first.
         record: Option<VolumeRecord>,
         /// Way of joining the Swarm.
-        entry: Entry,
+        entry: SwarmEntry,
     },
     /// Removes only the Swarm state on the volume, writes this record, and decides again.
     DiscardSwarm(VolumeRecord),
@@ -87,17 +87,17 @@ pub enum BootStep {
 
 /// Way in which a machine joins the Swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Entry {
+pub enum SwarmEntry {
     /// Returns as this node.
     As(NodeId),
     /// Initializes the Swarm.
-    Begin,
+    Init,
     /// Restarts the Swarm from the Raft state on its volume, as this node and the only manager. Only an operator requests it.
     ForceNewCluster(NodeId),
     /// Joins as a new node with its ticket.
-    LetIn,
+    Join,
     /// Does not join a Swarm.
-    Apart,
+    NoSwarm,
 }
 
 /// Reason why Docker must not start.
@@ -174,19 +174,19 @@ pub fn boot(document: &BootDocument, found: &Found) -> BootStep {
             BootStep::StayOff(NewNodeReason::CertificateExpired)
         }
         FoundSwarm::Node { node, .. } => BootStep::Start {
-            finding: BootFinding::CanRejoin,
+            finding: BootReport::CanRejoin,
             // It was interrupted after joining.
             record: known.is_none().then(|| record(Some(node))),
-            entry: Entry::As(node.clone()),
+            entry: SwarmEntry::As(node.clone()),
         },
         FoundSwarm::None => BootStep::Start {
-            finding: BootFinding::NewNode(NewNodeReason::NoState),
+            finding: BootReport::NewNode(NewNodeReason::NoState),
             record: recorded.is_none().then(|| record(None)),
             // Never initializes another Swarm on a volume that had a node.
             entry: match document.seed && known.is_none() {
-                true => Entry::Begin,
-                false if document.manager || !document.manager_ips.is_empty() => Entry::LetIn,
-                false => Entry::Apart,
+                true => SwarmEntry::Init,
+                false if document.manager || !document.manager_ips.is_empty() => SwarmEntry::Join,
+                false => SwarmEntry::NoSwarm,
             },
         },
     }
@@ -198,13 +198,13 @@ pub fn boot_new_cluster(document: &BootDocument, found: &Found) -> BootStep {
     let step = boot(document, found);
     let returns = matches!(
         step,
-        BootStep::StayOff(NewNodeReason::CertificateExpired) | BootStep::Start { entry: Entry::As(_), .. }
+        BootStep::StayOff(NewNodeReason::CertificateExpired) | BootStep::Start { entry: SwarmEntry::As(_), .. }
     );
     match &found.swarm {
         FoundSwarm::Node { node, .. } if returns && document.manager => BootStep::Start {
-            finding: BootFinding::CanRejoin,
+            finding: BootReport::CanRejoin,
             record: None,
-            entry: Entry::ForceNewCluster(node.clone()),
+            entry: SwarmEntry::ForceNewCluster(node.clone()),
         },
         _ => step,
     }
@@ -240,7 +240,7 @@ pub enum FoundDisk {
     /// Data without a known signature.
     Written,
     /// An ext4 file system without its first superblock. A backup superblock identifies it.
-    Beheaded {
+    DamagedSuperblock {
         /// UUID.
         uuid: String,
     },
@@ -283,10 +283,10 @@ pub fn disk(disk: &BootDisk, name: &DiskName, found: &FoundDisk, bytes: u64, was
         FoundDisk::Blank if disk.is_new => DiskStep::Format,
         FoundDisk::Blank => DiskStep::Refuse("it is blank, but had the state of this member before".to_owned()),
         FoundDisk::Written => DiskStep::Refuse("it has data without a known file system".to_owned()),
-        FoundDisk::Beheaded { uuid } if *uuid == name.uuid => {
+        FoundDisk::DamagedSuperblock { uuid } if *uuid == name.uuid => {
             DiskStep::Refuse("its file system belongs to this member, but its first superblock is lost".to_owned())
         }
-        FoundDisk::Beheaded { .. } => DiskStep::Refuse(
+        FoundDisk::DamagedSuperblock { .. } => DiskStep::Refuse(
             "its ext4 file system does not belong to this member, and its first superblock is lost".to_owned(),
         ),
         FoundDisk::Signed { kind, uuid, .. } if *uuid == name.uuid && kind == "ext4" => DiskStep::Mount,
@@ -348,13 +348,13 @@ mod tests {
             Some(VolumeRecord { node: Some(node), .. }) => format!(", written down as {node}"),
         };
         match step {
-            BootStep::Start { finding: BootFinding::CanRejoin, record, entry: Entry::As(node) } => {
+            BootStep::Start { finding: BootReport::CanRejoin, record, entry: SwarmEntry::As(node) } => {
                 format!("returns as {node}{}", written(&record))
             }
-            BootStep::Start { finding: BootFinding::NewNode(_), record, entry: Entry::Begin } => {
+            BootStep::Start { finding: BootReport::NewNode(_), record, entry: SwarmEntry::Init } => {
                 format!("begins{}", written(&record))
             }
-            BootStep::Start { finding: BootFinding::NewNode(_), record, entry: Entry::LetIn } => {
+            BootStep::Start { finding: BootReport::NewNode(_), record, entry: SwarmEntry::Join } => {
                 format!("waits{}", written(&record))
             }
             BootStep::StayOff(reason) => format!("off: {reason}"),
@@ -376,12 +376,12 @@ mod tests {
                 step => describe(step),
             }
         };
-        let again = format!("{:?}", Entry::ForceNewCluster("n".into()));
+        let again = format!("{:?}", SwarmEntry::ForceNewCluster("n".into()));
         assert_eq!(entered(ours(Some("n")), node("n", NOW_S, false)), again);
         assert_eq!(entered(ours(Some("n")), node("n", NOW_S + 1, false)), again);
         assert_eq!(entered(ours(Some("n")), node("n", NOW_S, true)), "off: its Raft state is lost");
         assert_eq!(entered(ours(Some("n")), node("o", NOW_S, false)), "refused: n, not o");
-        assert_eq!(entered(ours(None), FoundSwarm::None), "LetIn");
+        assert_eq!(entered(ours(None), FoundSwarm::None), "Join");
     }
 
     #[test]
@@ -393,9 +393,9 @@ mod tests {
             BootStep::Start { entry, .. } => entry,
             other => panic!("{other:?}"),
         };
-        assert_eq!(enters(&plain), Entry::Apart);
+        assert_eq!(enters(&plain), SwarmEntry::NoSwarm);
         let worker = BootDocument { manager_ips: vec![[10, 0, 0, 1].into()], ..plain };
-        assert_eq!(enters(&worker), Entry::LetIn);
+        assert_eq!(enters(&worker), SwarmEntry::Join);
     }
 
     #[test]
@@ -492,15 +492,15 @@ mod disk_tests {
             label: label.into(),
             uuid: uuid.into(),
         };
-        let beheaded = |uuid: &str| FoundDisk::Beheaded { uuid: uuid.into() };
+        let damaged_superblock = |uuid: &str| FoundDisk::DamagedSuperblock { uuid: uuid.into() };
         let other = DiskName::of(&"u".into(), &"managers.m2".into());
         let (blank, mounted) = ("it is blank, but had", "it is blank, but this machine mounted");
         let table = [
             // content; the step for a new disk, a formed one, and one that this machine mounted before
             (FoundDisk::Blank, ["format", blank, mounted]),
             (FoundDisk::Written, ["without a known file system"; 3]),
-            (beheaded(&name.uuid), ["belongs to this member, but"; 3]),
-            (beheaded(&other.uuid), ["does not belong to this member"; 3]),
+            (damaged_superblock(&name.uuid), ["belongs to this member, but"; 3]),
+            (damaged_superblock(&other.uuid), ["does not belong to this member"; 3]),
             (signed("ext4", &name.label, &name.uuid), ["mount"; 3]),
             (signed("xfs", &name.label, &name.uuid), ["another member"; 3]),
             (signed("ext4", &other.label, &other.uuid), ["another member"; 3]),

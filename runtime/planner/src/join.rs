@@ -22,13 +22,13 @@ pub struct JoinRequest {
     /// Generation that it names.
     pub generation: Generation,
     /// True if the ticket belongs to all three.
-    pub ticket_is_good: bool,
+    pub has_valid_ticket: bool,
     /// Identifies the machine when it retries.
     pub nonce: NonceHash,
     /// Source address of the request.
     pub from: IpAddr,
     /// Purpose of the request.
-    pub wants: JoinPurpose,
+    pub purpose: JoinPurpose,
 }
 
 /// Purpose of a [`JoinRequest`].
@@ -67,7 +67,7 @@ pub enum TicketRejected {
     /// The cluster state is full.
     JournalFull,
     /// The machine may not join.
-    NotLetIn(JoinDenied),
+    Denied(JoinDenied),
 }
 
 /// Reason why a machine may not join.
@@ -129,7 +129,7 @@ impl TicketRejected {
             Self::NoMachine => "no-machine",
             Self::TooMany => "too-many",
             Self::JournalFull => "journal-full",
-            Self::NotLetIn(why) => why.code(),
+            Self::Denied(why) => why.code(),
         }
     }
 
@@ -137,7 +137,7 @@ impl TicketRejected {
     #[must_use]
     pub const fn passes(self) -> bool {
         use JoinDenied::{Formed, TooLate};
-        !matches!(self, Self::WrongTicket | Self::OtherNonce | Self::NotLetIn(TooLate | Formed))
+        !matches!(self, Self::WrongTicket | Self::OtherNonce | Self::Denied(TooLate | Formed))
     }
 }
 
@@ -151,7 +151,7 @@ impl fmt::Display for TicketRejected {
             Self::NoMachine => "the provider does not list its machine yet",
             Self::TooMany => "too many machines are joining the Swarm",
             Self::JournalFull => "too many operations are running",
-            Self::NotLetIn(why) => return why.fmt(f),
+            Self::Denied(why) => return why.fmt(f),
         })
     }
 }
@@ -211,10 +211,10 @@ fn may_join(
 /// The reason why it is rejected.
 pub fn precheck(state: &ClusterState, request: &JoinRequest, policy: &Policy, now: Now) -> Result<(), TicketRejected> {
     // First, so that requests without a ticket learn nothing.
-    if !request.ticket_is_good || request.uid != state.uid {
+    if !request.has_valid_ticket || request.uid != state.uid {
         return Err(TicketRejected::WrongTicket);
     }
-    check_creation(state, &request.address, request.generation, policy, now).map_err(TicketRejected::NotLetIn)?;
+    check_creation(state, &request.address, request.generation, policy, now).map_err(TicketRejected::Denied)?;
     match redemption(state, request) {
         Some(redeemed) if redeemed.nonce != request.nonce => Err(TicketRejected::OtherNonce),
         _ => Ok(()),
@@ -247,11 +247,11 @@ pub fn redeem(
     if !known.iter().flatten().all(|ip| *ip == request.from) || known == [None, None] {
         return Err(TicketRejected::OtherAddress);
     }
-    let joins = request.wants == JoinPurpose::ToJoin;
+    let joins = request.purpose == JoinPurpose::ToJoin;
     if joins {
-        may_join(state, inventory, nodes, machine, policy, now).map_err(TicketRejected::NotLetIn)?;
+        may_join(state, inventory, nodes, machine, policy, now).map_err(TicketRejected::Denied)?;
         if spec.has_volume(address) && inventory.volume_of(address).is_none() {
-            return Err(TicketRejected::NotLetIn(JoinDenied::NoVolume));
+            return Err(TicketRejected::Denied(JoinDenied::NoVolume));
         }
     }
     let role = match spec.group_of(address).map(|group| group.role) {
@@ -259,7 +259,7 @@ pub fn redeem(
         Some(Role::Worker) => NodeRole::Worker,
         // It only gets the secrets of its `setup`.
         Some(Role::Stateful) if !joins => NodeRole::Worker,
-        Some(Role::Plain | Role::Stateful) | None => return Err(TicketRejected::NotLetIn(JoinDenied::NotIntended)),
+        Some(Role::Plain | Role::Stateful) | None => return Err(TicketRejected::Denied(JoinDenied::NotIntended)),
     };
     let is_redeemed = redemption(state, request).is_some();
     if is_redeemed && (!joins || state.tokens_used.contains(&role)) {

@@ -16,8 +16,8 @@ mod reconciler;
 mod repair;
 
 pub use boot::{
-    BootRefusal, BootStep, DiskName, DiskStep, Entry, Found, FoundDisk, FoundRecord, FoundSwarm, VolumeRecord, boot,
-    boot_new_cluster, disk, may_restore,
+    BootRefusal, BootStep, DiskName, DiskStep, Found, FoundDisk, FoundRecord, FoundSwarm, SwarmEntry, VolumeRecord,
+    boot, boot_new_cluster, disk, may_restore,
 };
 pub use change::{
     ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order, pause, resume,

@@ -169,11 +169,11 @@ impl<'a> ObservedMember<'a> {
     /// True if no machine can return as this node, which is required to remove it: each machine of the member is
     /// terminated, or serves as another node. The caller confirms that machines which are not listed are gone.
     pub(crate) fn is_gone(&self, node: &Node) -> bool {
-        node.generation.is_some() && self.live().all(|machine| self.serves_as_another(machine, node))
+        node.generation.is_some() && self.live().all(|machine| self.runs_as_another_node(machine, node))
     }
 
     /// True if `machine` runs as another node that is ready, with its own state on the member's only volume.
-    fn serves_as_another(&self, machine: &Machine, node: &Node) -> bool {
+    fn runs_as_another_node(&self, machine: &Machine, node: &Node) -> bool {
         let serves = self.node_of(machine).is_some_and(|own| own.id != node.id && own.state == NodeState::Ready);
         let has_own_state = match self.volumes[..] {
             // Without a volume, the state is on the machine's own disk.

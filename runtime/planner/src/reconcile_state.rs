@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use kit_model::{
-    Action, Address, Availability, BootFinding, Call, CallError, ClusterState, ContentHash, ErrorClass, Generation,
+    Action, Address, Availability, BootReport, Call, CallError, ClusterState, ContentHash, ErrorClass, Generation,
     Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
     Token,
 };
@@ -55,7 +55,7 @@ pub struct ReconcileState {
     #[serde(rename = "ends")]
     terminations: BTreeMap<Address, u64>,
     /// Boot reports of machines.
-    findings: BTreeMap<Address, BootFinding>,
+    findings: BTreeMap<Address, BootReport>,
     /// Refused creations that are not in the cluster state yet.
     refused: BTreeMap<Address, String>,
     /// Last answer of the hook of each autoscaled group.
@@ -177,12 +177,12 @@ impl ReconcileState {
     }
 
     /// Stores the boot reports of machines.
-    pub fn hear_boots(&mut self, findings: &[(Address, BootFinding)]) {
+    pub fn record_boot_reports(&mut self, findings: &[(Address, BootReport)]) {
         self.findings = findings.iter().cloned().collect();
     }
 
     /// Stores the value or error of the hook of `group`. It ran with the settings of `revision`, while the group had `count` machines.
-    pub fn hear_hook(
+    pub fn record_hook_answer(
         &mut self,
         group: &str,
         revision: RevisionId,
@@ -365,7 +365,7 @@ impl ReconcileState {
         self.draining.get(&node.id).map_or(0, |since| now.since(*since))
     }
 
-    pub(crate) fn finding(&self, address: &Address) -> Option<&BootFinding> {
+    pub(crate) fn finding(&self, address: &Address) -> Option<&BootReport> {
         self.findings.get(address)
     }
 
@@ -482,7 +482,7 @@ struct Attempt {
 impl RetryTracker {
     /// Records that a request is being sent.
     pub fn sent(&mut self, call: &Call, now: Now, policy: &Policy) {
-        let what = what_of(&call.action);
+        let what = request_key(&call.action);
         let count = match self.last.get(&call.address) {
             Some(attempt) if attempt.is_repeated_by(&call.action) => attempt.count.saturating_add(1),
             _ => 1,
@@ -617,15 +617,15 @@ impl RetryTracker {
 impl Attempt {
     /// True if `action` is the same request, or creates the successor of a created machine.
     fn is_repeated_by(&self, action: &Action) -> bool {
-        self.what == what_of(action) || (self.created.is_some() && matches!(action, Action::CreateMachine(_)))
+        self.what == request_key(action) || (self.created.is_some() && matches!(action, Action::CreateMachine(_)))
     }
 }
 
-/// Start of [`what_of`] for new machines. The token follows.
+/// Start of [`request_key`] for new machines. The token follows.
 const CREATE_MACHINE: &str = "create machine ";
 
 /// Identifies a request: equal for the same request in a later round.
-fn what_of(action: &Action) -> String {
+fn request_key(action: &Action) -> String {
     let verb = action.verb();
     match action {
         Action::CreateResource { token, .. } | Action::CreateVolume { token, .. } => format!("{verb} {token}"),

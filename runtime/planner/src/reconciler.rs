@@ -342,7 +342,7 @@ const ELECTION_POLL_MS: u64 = 500;
 impl Reconciler {
     fn observed(&mut self, mut seen: Observation, now: Now, out: &mut Vec<Effect>) {
         if let (Some(Ok(inventory)), Some(Ok(swarm))) = (&seen.inventory, &mut seen.swarm) {
-            let services = service_reports(&seen.boot_findings);
+            let services = service_reports(&seen.boot_reports);
             *swarm = Arc::new(SwarmView { services, ..identify_nodes(swarm, inventory) });
         }
         self.observe_in(self.policy.standby_every_ms, now);
@@ -510,7 +510,7 @@ impl Reconciler {
     ) {
         let Some(spec) = self.specs.committed(&state.value) else { return };
         let timers = self.reconcile_state.get_or_insert_with(|| ReconcileState::new(now));
-        timers.hear_boots(&seen.boot_findings);
+        timers.record_boot_reports(&seen.boot_reports);
         timers.observe(&spec, inventory, swarm, &state.value, now, &self.policy);
         let (specs, me) = (&self.specs, &self.identity);
         let planned = plan(specs, inventory, swarm, &state.value, timers, &self.policy, me, now);

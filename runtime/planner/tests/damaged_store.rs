@@ -25,7 +25,7 @@ fn condition_for(cluster_state: StoreError) -> (Level, Condition) {
         state_unreadable: None,
         inventory: None,
         swarm: None,
-        boot_findings: Vec::new(),
+        boot_reports: Vec::new(),
         cluster_claim: None,
     };
     let effects = reconciler.handle(Event::Observed(id, Box::new(observation)), now);

@@ -74,10 +74,10 @@ fn cluster() -> Cluster {
         uid: UID.into(),
         address,
         generation: Generation(4),
-        ticket_is_good: true,
+        has_valid_ticket: true,
         nonce: nonce(1),
         from: ip(2),
-        wants: JoinPurpose::ToJoin,
+        purpose: JoinPurpose::ToJoin,
     };
     Cluster {
         state,
@@ -111,12 +111,12 @@ fn only_the_created_machine_can_redeem_its_ticket() {
     type Change = fn(&mut Cluster);
     let ticket_ms = Policy::default().ticket_ms;
     assert_eq!(ticket_ms, 15 * 60 * 1000);
-    let denied = |why: JoinDenied| Err(TicketRejected::NotLetIn(why));
+    let denied = |why: JoinDenied| Err(TicketRejected::Denied(why));
     let table: [(&str, Change, Result<(), TicketRejected>); 23] = [
         ("valid", |_| {}, Ok(())),
         ("at the last moment", |it| it.now.wall_ms = 1000 + Policy::default().ticket_ms, Ok(())),
         ("too late", |it| it.now.wall_ms = 1001 + Policy::default().ticket_ms, denied(JoinDenied::TooLate)),
-        ("another ticket", |it| it.request.ticket_is_good = false, Err(TicketRejected::WrongTicket)),
+        ("another ticket", |it| it.request.has_valid_ticket = false, Err(TicketRejected::WrongTicket)),
         ("another cluster", |it| it.request.uid = "v".into(), Err(TicketRejected::WrongTicket)),
         ("another member", |it| it.request.address = "managers.m3".into(), denied(JoinDenied::NotIntended)),
         ("another generation", |it| it.request.generation = Generation(3), denied(JoinDenied::NotIntended)),
@@ -191,7 +191,7 @@ fn only_the_first_nonce_can_repeat_a_request() {
 #[test]
 fn secrets_redeem_the_ticket_without_a_token() {
     let mut it = cluster();
-    it.request.wants = JoinPurpose::Secrets;
+    it.request.purpose = JoinPurpose::Secrets;
     // A machine with the volume of a former node may not join, but needs its secrets.
     it.inventory.volumes[0].formed = true;
     let mut it = it.redeemed();
@@ -203,8 +203,8 @@ fn secrets_redeem_the_ticket_without_a_token() {
     it.request.from = ip(3);
     assert_eq!(it.redeem(), Err(TicketRejected::OtherAddress));
     // It joins with the same ticket after its setup.
-    it.request = JoinRequest { from: ip(2), wants: JoinPurpose::ToJoin, ..it.request };
-    assert_eq!(it.redeem(), Err(TicketRejected::NotLetIn(JoinDenied::Formed)));
+    it.request = JoinRequest { from: ip(2), purpose: JoinPurpose::ToJoin, ..it.request };
+    assert_eq!(it.redeem(), Err(TicketRejected::Denied(JoinDenied::Formed)));
     it.inventory.volumes[0].formed = false;
     let it = it.redeemed();
     assert_eq!(it.state.tokens_used, BTreeSet::from([NodeRole::Manager]));
@@ -293,13 +293,13 @@ fn rejections_have_unique_codes() {
         TicketRejected::NoMachine,
         TicketRejected::TooMany,
         TicketRejected::JournalFull,
-        TicketRejected::NotLetIn(JoinDenied::Stopped),
-        TicketRejected::NotLetIn(JoinDenied::NotRunning),
-        TicketRejected::NotLetIn(JoinDenied::NotIntended),
-        TicketRejected::NotLetIn(JoinDenied::TooLate),
-        TicketRejected::NotLetIn(JoinDenied::Listed),
-        TicketRejected::NotLetIn(JoinDenied::Formed),
-        TicketRejected::NotLetIn(JoinDenied::NoVolume),
+        TicketRejected::Denied(JoinDenied::Stopped),
+        TicketRejected::Denied(JoinDenied::NotRunning),
+        TicketRejected::Denied(JoinDenied::NotIntended),
+        TicketRejected::Denied(JoinDenied::TooLate),
+        TicketRejected::Denied(JoinDenied::Listed),
+        TicketRejected::Denied(JoinDenied::Formed),
+        TicketRejected::Denied(JoinDenied::NoVolume),
     ];
     let words: BTreeSet<&str> = all.iter().map(|one| one.code()).collect();
     assert_eq!(words.len(), all.len());
@@ -352,7 +352,7 @@ fn acts(controller: &mut Reconciler, it: &Cluster, version: u64, from_ms: u64, u
                             state_unreadable: None,
                             inventory: full.then(|| Ok(Arc::new(it.inventory.clone()))),
                             swarm: full.then(|| Ok(Arc::new(it.nodes.clone()))),
-                            boot_findings: Vec::new(),
+                            boot_reports: Vec::new(),
                             cluster_claim: None,
                         };
                         events.push(Event::Observed(id, Box::new(observation)));

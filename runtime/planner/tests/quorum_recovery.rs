@@ -128,7 +128,7 @@ impl Recovery {
                     Leadership::Leader => Ok(Arc::new(self.cluster.swarm.clone())),
                     _ => Err("no leader".to_owned()),
                 }),
-                boot_findings: Vec::new(),
+                boot_reports: Vec::new(),
                 cluster_claim: None,
             };
             self.take(Event::Observed(self.observing, Box::new(seen)), second);

@@ -41,7 +41,7 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
             state_unreadable: None,
             inventory: Some(Ok(Arc::new(Inventory { complete: true, strong: true, ..Inventory::default() }))),
             swarm: Some(Ok(Arc::new(SwarmView::default()))),
-            boot_findings: Vec::new(),
+            boot_reports: Vec::new(),
             cluster_claim: None,
         };
         let event = Event::Observed(id.expect("an observation"), Box::new(observation));
@@ -83,7 +83,7 @@ fn operator_leaves_a_formed_cluster_to_its_leader() {
 }
 
 #[test]
-fn first_manager_that_ends_at_once_is_created_again_after_pauses() {
+fn failing_first_manager_is_recreated_with_backoff() {
     let mut cluster = TestCluster::new();
     cluster.apply("healthy managers.m1 managers.m2 managers.m3");
     cluster

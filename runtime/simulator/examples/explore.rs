@@ -44,7 +44,7 @@ fn main() {
                     }
                     let simulator = simulator_of(seed);
                     let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
-                    if run.breach.is_some() {
+                    if run.violation.is_some() {
                         broken.lock().expect("no panic").insert(seed, run);
                     }
                 }
@@ -55,13 +55,13 @@ fn main() {
     let broken = broken.into_inner().expect("no panic");
     let mut shown: BTreeMap<&str, u64> = BTreeMap::new();
     for (seed, run) in &broken {
-        let breach = run.breach.as_ref().expect("a breach");
-        let count = shown.entry(breach.invariant).or_default();
+        let violation = run.violation.as_ref().expect("a breach");
+        let count = shown.entry(violation.invariant).or_default();
         *count += 1;
         if *count <= MAX_SHOWN {
             let shortest = simulator_of(*seed).shortest(run);
             let flags: Vec<String> = shortest.iter().map(ToString::to_string).collect();
-            println!("seed {seed} at {} ms: {breach}\n    {}", breach.at_ms, flags.join(" "));
+            println!("seed {seed} at {} ms: {violation}\n    {}", violation.at_ms, flags.join(" "));
             if runs == 1 {
                 for line in simulator_of(*seed).run(*seed, &shortest, 0, true).lines {
                     let address = line.address.map(|address| format!("{address}: ")).unwrap_or_default();

@@ -59,7 +59,7 @@ impl std::error::Error for SimulatedClusterError {}
 
 /// Changes of the cluster by an operator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Edition {
+pub(crate) struct ClusterChanges {
     /// Number of changes of the image.
     pub(crate) image: u32,
     /// Number of changes of the number of workers.
@@ -70,7 +70,7 @@ pub(crate) struct Edition {
     pub(crate) resize: u32,
 }
 
-impl Edition {
+impl ClusterChanges {
     /// The original cluster.
     pub(crate) const FIRST: Self = Self { image: 0, scale: 0, resize: 0, pinned: None };
 }
@@ -97,7 +97,7 @@ impl SimulatedCluster {
         if machines <= MAX_WATCHED {
             watched.extend(cluster.others());
             // Members and slots that an operator adds later.
-            let larger = cluster.edition(Edition { scale: 1, ..Edition::FIRST });
+            let larger = cluster.edition(ClusterChanges { scale: 1, ..ClusterChanges::FIRST });
             let slots = larger.groups.values().filter(|group| group.members.is_empty());
             let added = slots.flat_map(|group| (1..=group.count).map(|slot| Address::of_slot(&group.name, slot)));
             let added: Vec<Address> = added.filter(|address| !watched.contains(address)).collect();
@@ -237,8 +237,8 @@ impl SimulatedCluster {
     }
 
     /// Returns the desired state after an operator's changes.
-    pub(crate) fn edition(&self, edition: Edition) -> Arc<Spec> {
-        if edition == Edition::FIRST {
+    pub(crate) fn edition(&self, edition: ClusterChanges) -> Arc<Spec> {
+        if edition == ClusterChanges::FIRST {
             return Arc::clone(&self.spec);
         }
         let mut graph = Graph::clone(&self.graph);
@@ -347,20 +347,21 @@ fn with_simulated_provider(mut graph: Graph) -> Graph {
 
 #[cfg(test)]
 mod tests {
-    use super::{Edition, SimulatedCluster, SimulatedClusterError};
+    use super::{ClusterChanges, SimulatedCluster, SimulatedClusterError};
 
     #[test]
     fn editions_change_image_and_size() {
         let cluster = SimulatedCluster::of_size(3, 2).expect("a cluster");
-        let first = cluster.edition(Edition::FIRST);
-        let rolled = cluster.edition(Edition { image: 1, ..Edition::FIRST });
-        let scaled = cluster.edition(Edition { scale: 1, ..Edition::FIRST });
+        let first = cluster.edition(ClusterChanges::FIRST);
+        let rolled = cluster.edition(ClusterChanges { image: 1, ..ClusterChanges::FIRST });
+        let scaled = cluster.edition(ClusterChanges { scale: 1, ..ClusterChanges::FIRST });
         assert_ne!(first.groups["workers"].content, rolled.groups["workers"].content);
         assert_eq!(first.groups["workers"].content, scaled.groups["workers"].content);
         assert_eq!(scaled.groups["workers"].count, 4);
-        assert_eq!(cluster.edition(Edition { scale: 3, ..Edition::FIRST }).groups["workers"].count, 0);
+        assert_eq!(cluster.edition(ClusterChanges { scale: 3, ..ClusterChanges::FIRST }).groups["workers"].count, 0);
         assert!(first.revision != rolled.revision && first.revision != scaled.revision);
-        let managers = |resize| cluster.edition(Edition { resize, ..Edition::FIRST }).groups["managers"].count;
+        let managers =
+            |resize| cluster.edition(ClusterChanges { resize, ..ClusterChanges::FIRST }).groups["managers"].count;
         assert_eq!([0, 1, 2, 3, 4].map(managers), [3, 1, 3, 1, 3]);
         assert_eq!(cluster.managers().len(), 3);
         assert_eq!(cluster.others().len(), 2);

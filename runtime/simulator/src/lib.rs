@@ -11,5 +11,5 @@ mod simulation;
 
 pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError};
 pub use fault::{FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_MS, Origin, Shape, Target, parse_time};
-pub use invariants::{Breach, INVARIANTS, Invariant};
+pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
 pub use run::{CONVERGENCE_BOUND_MS, Line, Recovery, Run, Simulator, Totals, Who};

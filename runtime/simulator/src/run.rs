@@ -7,7 +7,7 @@ use kit_model::{Address, Level, MachineId, Policy};
 
 use crate::cluster::SimulatedCluster;
 use crate::fault::{Fault, FaultKind, Origin};
-use crate::invariants::Breach;
+use crate::invariants::InvariantViolation;
 use crate::schedule::{random_schedule, shrink};
 use crate::simulation::Simulation;
 
@@ -31,7 +31,7 @@ pub struct Simulator {
     /// Timeline of its creation.
     lines: Vec<Line>,
     /// Invariant that broke during its creation.
-    breach: Option<Breach>,
+    violation: Option<InvariantViolation>,
 }
 
 /// Result of a run. Times are milliseconds since the operator started to create the cluster.
@@ -42,9 +42,9 @@ pub struct Run {
     /// Schedule.
     pub faults: Vec<Fault>,
     /// The first broken invariant.
-    pub breach: Option<Breach>,
+    pub violation: Option<InvariantViolation>,
     /// Other invariants that the same event broke.
-    pub also_broken: Vec<Breach>,
+    pub also_broken: Vec<InvariantViolation>,
     /// Time when the cluster was ready for the first time.
     pub ready_ms: Option<u64>,
     /// End of the run.
@@ -139,9 +139,9 @@ impl Simulator {
         let mut ready = Simulation::new(Arc::clone(&cluster), policy.clone(), BOOTSTRAP_SEED, Timeline::new(true));
         ready.run_until_converged();
         ready.note_ready();
-        let breach = ready.breach.take();
+        let violation = ready.violation.take();
         let lines = std::mem::take(&mut ready.timeline).into_lines();
-        Self { cluster, policy, ready: Box::new(ready), lines, breach }
+        Self { cluster, policy, ready: Box::new(ready), lines, violation }
     }
 
     /// Returns the cluster.
@@ -152,8 +152,8 @@ impl Simulator {
 
     /// Returns the invariant that broke without faults.
     #[must_use]
-    pub const fn breach(&self) -> Option<&Breach> {
-        self.breach.as_ref()
+    pub const fn violation(&self) -> Option<&InvariantViolation> {
+        self.violation.as_ref()
     }
 
     /// Returns the random schedule of a seed with faults of these kinds.
@@ -173,12 +173,12 @@ impl Simulator {
             simulation.randomize_cloud(seed);
             simulation.schedule_faults(Origin::Boot, faults);
             simulation.run_until_converged();
-            if simulation.breach.is_none() {
+            if simulation.violation.is_none() {
                 simulation.note_ready();
             }
         } else {
             simulation = Simulation::clone(&self.ready);
-            simulation.breach.clone_from(&self.breach);
+            simulation.violation.clone_from(&self.violation);
             if timeline {
                 lines.clone_from(&self.lines);
                 simulation.timeline = Timeline::new(true);
@@ -186,7 +186,7 @@ impl Simulator {
             simulation.reseed(seed);
             simulation.randomize_cloud(seed);
         }
-        if simulation.breach.is_none() {
+        if simulation.violation.is_none() {
             simulation.schedule_faults(Origin::Ready, faults);
             simulation.continue_until(simulation.at_ms + at_least_ms);
             simulation.run_until_converged();
@@ -200,10 +200,10 @@ impl Simulator {
     /// Returns the shortest schedule that breaks the same invariant as `run`.
     #[must_use]
     pub fn shortest(&self, run: &Run) -> Vec<Fault> {
-        let Some(breach) = &run.breach else { return run.faults.clone() };
+        let Some(violation) = &run.violation else { return run.faults.clone() };
         shrink(&run.faults, |faults| {
-            let again = self.run(run.seed, faults, 0, false).breach;
-            again.is_some_and(|again| again.invariant == breach.invariant)
+            let again = self.run(run.seed, faults, 0, false).violation;
+            again.is_some_and(|again| again.invariant == violation.invariant)
         })
     }
 }

@@ -33,7 +33,8 @@ pub(crate) fn random_schedule(seed: u64, cluster: &SimulatedCluster, kinds: &BTr
     // One schedule in eight starts with the creation of the cluster.
     let (from, window_ms) =
         if random.percent(12) { (Origin::Boot, BOOTSTRAP_WINDOW_MS) } else { (Origin::Ready, WINDOW_MS) };
-    let mut draw = Draw { random, cluster, kinds, from, window_ms, faults: Vec::new(), lost: BTreeSet::new() };
+    let mut draw =
+        ScheduleGenerator { random, cluster, kinds, from, window_ms, faults: Vec::new(), lost: BTreeSet::new() };
     if draw.from == Origin::Boot && draw.random.percent(50) {
         draw.fault_during_creation();
     }
@@ -61,7 +62,7 @@ pub(crate) fn random_schedule(seed: u64, cluster: &SimulatedCluster, kinds: &BTr
     faults
 }
 
-struct Draw<'a> {
+struct ScheduleGenerator<'a> {
     random: Random,
     cluster: &'a SimulatedCluster,
     kinds: &'a BTreeSet<FaultKind>,
@@ -72,7 +73,7 @@ struct Draw<'a> {
     lost: BTreeSet<Address>,
 }
 
-impl Draw<'_> {
+impl ScheduleGenerator<'_> {
     fn add(&mut self, kind: FaultKind, target: Option<Target>, at_ms: u64, for_ms: u64) {
         if self.kinds.contains(&kind) {
             self.faults.push(Fault { kind, target, from: self.from, at_ms, for_ms });

@@ -169,13 +169,13 @@ fn is_caught(mutation: &Mutation, copy: &Path) -> bool {
         println!("{:36} {test} failed", mutation.name);
         return true;
     }
-    let Some((seed, breach)) = found.lines().find_map(|line| line.strip_prefix("breach ")?.split_once(' ')) else {
+    let Some((seed, violation)) = found.lines().find_map(|line| line.strip_prefix("breach ")?.split_once(' ')) else {
         println!("{:36} missed\n{found}{}", mutation.name, String::from_utf8_lossy(&output.stderr));
         return false;
     };
-    println!("{:36} seed {seed:4} {breach}", mutation.name);
+    println!("{:36} seed {seed:4} {violation}", mutation.name);
     let unmutated = run(mutation, &clusters(mutation), seed.parse().expect("a seed"));
-    assert_eq!(unmutated.breach, None, "{} seed {seed} without the mutation", mutation.name);
+    assert_eq!(unmutated.violation, None, "{} seed {seed} without the mutation", mutation.name);
     true
 }
 
@@ -184,9 +184,9 @@ fn find_breach(mutation: &Mutation) {
     let clusters = clusters(mutation);
     for seed in 1..=MAX_SEEDS {
         let run = run(mutation, &clusters, seed);
-        let mut breaches = run.breach.iter().chain(&run.also_broken);
-        if let Some(breach) = breaches.find(|breach| mutation.invariants.contains(&breach.invariant)) {
-            println!("breach {seed} {}: {}", breach.invariant, breach.what);
+        let mut breaches = run.violation.iter().chain(&run.also_broken);
+        if let Some(violation) = breaches.find(|violation| mutation.invariants.contains(&violation.invariant)) {
+            println!("breach {seed} {}: {}", violation.invariant, violation.what);
             return;
         }
     }

@@ -23,7 +23,7 @@ fn fixed_schedules_break_nothing() {
         let size = |count: u64| u32::try_from(count).expect("a size");
         let cluster = SimulatedCluster::of_size(size(managers), size(workers)).expect("a cluster");
         let run = Simulator::new(cluster, Policy::default()).run(seed, &faults, 0, false);
-        assert_eq!(run.breach, None, "{line}");
+        assert_eq!(run.violation, None, "{line}");
     }
 }
 
@@ -35,7 +35,7 @@ fn unlisted_creation_is_not_repeated() {
     graph.cluster.provider.properties.insert("listing_lag".to_owned(), lag);
     graph.hash = graph.content_hash();
     let simulator = Simulator::new(SimulatedCluster::new(graph).expect("a cluster"), Policy::default());
-    assert_eq!(simulator.breach(), None);
+    assert_eq!(simulator.violation(), None);
     let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
     for seed in [3, 7] {
         for update in (436..=460).step_by(2) {
@@ -46,7 +46,7 @@ fn unlisted_creation_is_not_repeated() {
                 fault(FaultKind::Update, &format!("{update}s")),
             ];
             let run = simulator.run(seed, &faults, 0, false);
-            assert_eq!(run.breach, None, "seed {seed}, --update {update}s");
+            assert_eq!(run.violation, None, "seed {seed}, --update {update}s");
         }
     }
 }
@@ -71,6 +71,6 @@ fn first_hundred_seeds_break_nothing() {
         let (simulator, seed) = (&shapes[seed % 3], seed as u64);
         let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
         let flags: Vec<String> = run.faults.iter().map(ToString::to_string).collect();
-        assert_eq!(run.breach, None, "seed {seed}: {}", flags.join(" "));
+        assert_eq!(run.violation, None, "seed {seed}: {}", flags.join(" "));
     }
 }

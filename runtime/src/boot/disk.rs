@@ -24,9 +24,9 @@ use super::steps::Steps;
 use crate::error::OperatorError;
 use crate::{atomic_file, codes};
 use content::Content;
-use find::{AttachedDisk, DevicePaths, SearchResult, SilentDisks, find};
+use find::{AttachedDisk, DevicePaths, SearchResult, UnresponsiveDisks, find};
 use tools::Check;
-pub(super) use tools::none_is_made;
+pub(super) use tools::wait_for_mkfs;
 use watch::{SEARCH_INTERVAL, Watch};
 
 /// Timeout for the disk to appear. A cloud attaches it once the machine runs, which may take minutes.
@@ -121,7 +121,7 @@ impl<'a> Disk<'a> {
 
     /// Mounts the disk. `mounted` is true if something is mounted there already, which is then only checked.
     pub(super) async fn mount(&self, mounted: bool) -> Result<MountedDisk, OperatorError> {
-        let mut asked = SilentDisks::default();
+        let mut asked = UnresponsiveDisks::default();
         let (at, copies) = self.wait_for_disk(&mut asked).await?;
         let shown = at.device.display().to_string();
         let failed =
@@ -178,9 +178,12 @@ impl<'a> Disk<'a> {
     }
 
     /// Waits for the disk. Returns it with its copies.
-    async fn wait_for_disk(&self, asked: &mut SilentDisks) -> Result<(AttachedDisk, Vec<AttachedDisk>), OperatorError> {
+    async fn wait_for_disk(
+        &self,
+        asked: &mut UnresponsiveDisks,
+    ) -> Result<(AttachedDisk, Vec<AttachedDisk>), OperatorError> {
         let begun = Instant::now();
-        let watch = Watch::of(&self.shown.places(), self.search_interval);
+        let watch = Watch::of(&self.shown.paths(), self.search_interval);
         loop {
             watch.begin();
             let others = match find(&self.shown, self.disk, &self.name.uuid, asked).await {

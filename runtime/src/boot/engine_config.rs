@@ -24,12 +24,12 @@ impl EngineConfig {
     }
 
     /// Returns true if the labels of this machine are in it: Docker was started here before.
-    pub(super) fn says(&self, document: &BootDocument) -> Result<bool, OperatorError> {
+    pub(super) fn has_labels(&self, document: &BootDocument) -> Result<bool, OperatorError> {
         Ok(self.labelled(Some(document))?.is_none())
     }
 
     /// Adds the labels of this machine. Returns false if they are there already.
-    pub(super) fn say(&self, document: &BootDocument) -> Result<bool, OperatorError> {
+    pub(super) fn add_labels(&self, document: &BootDocument) -> Result<bool, OperatorError> {
         self.write(Some(document))
     }
 
@@ -90,7 +90,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_engine_says_whose_machine_it_is_and_keeps_what_a_person_wrote() {
+    fn labels_are_added_and_other_settings_stay() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("docker/daemon.json");
         let document = BootDocument {
@@ -110,16 +110,16 @@ mod tests {
             entry: None,
         };
         let config = EngineConfig::at(&path);
-        assert!(config.say(&document).unwrap());
-        assert!(!config.say(&document).unwrap());
+        assert!(config.add_labels(&document).unwrap());
+        assert!(!config.add_labels(&document).unwrap());
         fs::write(&path, r#"{"log-level":"warn","labels":["rack=7","kit.generation=3"]}"#).unwrap();
-        assert!(config.say(&document).unwrap());
+        assert!(config.add_labels(&document).unwrap());
         let written: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
         let labels = ["rack=7", "kit.uid=u", "kit.address=managers.m1", "kit.generation=4"];
         assert_eq!(written, serde_json::json!({ "log-level": "warn", "labels": labels }));
         for torn in ["{", "[]", r#"{"labels":"rack=7"}"#] {
             fs::write(&path, torn).unwrap();
-            let error = config.say(&document).unwrap_err();
+            let error = config.add_labels(&document).unwrap_err();
             assert!(error.message.contains("daemon.json"), "{error}");
             assert_eq!(fs::read_to_string(&path).unwrap(), torn);
         }

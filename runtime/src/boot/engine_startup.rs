@@ -26,7 +26,7 @@ impl Machine<'_> {
     /// Returns true if Docker runs with the labels of this member and with its data on the volume. Stops it otherwise, also if it does not answer:
     /// it may use the root disk, and the volume must not be mounted over its data.
     pub(super) async fn engine_is_ours(&mut self) -> Result<bool, OperatorError> {
-        let Some(identity) = self.engine_says().await else {
+        let Some(identity) = self.engine_labels().await else {
             let stopped = self.stop_engine().await;
             // An error does not matter if Docker does not run: its unit may be missing.
             if self.engine_listens().await {
@@ -47,7 +47,7 @@ impl Machine<'_> {
     }
 
     /// Returns the labels of Docker. None if it does not run, or does not answer in time.
-    async fn engine_says(&self) -> Option<Identity> {
+    async fn engine_labels(&self) -> Option<Identity> {
         let begun = Instant::now();
         loop {
             if let Ok(identity) = self.engine.identity(INFO_TIMEOUT).await {
@@ -62,7 +62,7 @@ impl Machine<'_> {
 
     /// True if Docker listens at its socket, or that is unknown.
     pub(super) async fn engine_listens(&self) -> bool {
-        let heard = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.places.socket)).await;
+        let heard = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.paths.socket)).await;
         let nobody =
             |error: &io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused);
         !matches!(heard, Ok(Err(error)) if nobody(&error))
@@ -92,13 +92,13 @@ impl Machine<'_> {
 
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
-        let config = EngineConfig::at(&self.places.engine_config);
+        let config = EngineConfig::at(&self.paths.engine_config);
         if self.document.has_volume
             && let Err(why) = self.move_containerd(&config).await
         {
             self.steps.warn("boot-containerd", format!("images and containers stay on the root disk: {why}"));
         }
-        if config.say(&self.document)? {
+        if config.add_labels(&self.document)? {
             self.steps.did("boot-labels", "added the labels of this member to Docker's configuration".to_owned());
         } else {
             self.steps.is("boot-labels", "Docker's configuration has the labels of this member".to_owned());
@@ -124,7 +124,7 @@ impl Machine<'_> {
         };
         if !self.is_ours(&identity) {
             self.stop_engine().await?;
-            let (document, config) = (&self.document, self.places.engine_config.display());
+            let (document, config) = (&self.document, self.paths.engine_config.display());
             let why = format!(
                 "stopped Docker, because it does not have the labels of {} of cluster {}, generation {}",
                 document.address, document.uid, document.generation.0
@@ -143,14 +143,14 @@ impl Machine<'_> {
     /// Moves containerd's data to the volume. New installations of Docker 29 store images and container layers there. If Docker ran before on this
     /// machine, the data stays where it is.
     async fn move_containerd(&mut self, config: &EngineConfig) -> Result<(), String> {
-        let moved = self.places.document.with_file_name("containerd-on-volume");
+        let moved = self.paths.document.with_file_name("containerd-on-volume");
         if !moved.exists() {
-            if config.says(&self.document).map_err(|error| error.message)? {
+            if config.has_labels(&self.document).map_err(|error| error.message)? {
                 return Ok(());
             }
             atomic_file::replace(&moved, b"").map_err(|error| format!("{}: {error}", moved.display()))?;
         }
-        if self.services.move_containerd(&self.places.state.join("kit/containerd")).await? {
+        if self.services.move_containerd(&self.paths.state.join("kit/containerd")).await? {
             self.steps.did("boot-containerd", "moved images and containers to the volume".to_owned());
         }
         Ok(())
@@ -159,12 +159,12 @@ impl Machine<'_> {
     /// Returns an error if Docker uses nftables: overlay networks need iptables, and dockerd does not start with nftables once it is in a Swarm
     /// (Docker's documentation of version 29, "Docker with nftables").
     pub(super) async fn check_firewall(&self) -> Result<(), OperatorError> {
-        let Some(identity) = self.engine_says().await else { return Ok(()) };
+        let Some(identity) = self.engine_labels().await else { return Ok(()) };
         if !identity.firewall.as_ref().is_some_and(|driver| driver.starts_with("nftables")) {
             return Ok(());
         }
         let why = "Docker uses the firewall backend nftables, which Swarm does not support";
-        let config = self.places.engine_config.display();
+        let config = self.paths.engine_config.display();
         Err(OperatorError::new(codes::NOT_IN_SWARM, why).with_help(format!(
             "set \"firewall-backend\": \"iptables\" in {config} of the machine's image or `setup`, and restart Docker"
         )))
@@ -182,7 +182,7 @@ mod tests {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
 
-    use super::super::{BootPlaces, StateVolume, Steps};
+    use super::super::{BootPaths, StateVolume, Steps};
     use super::*;
     use crate::event_log::{EventRecord, EventSink};
     use crate::services::{Service, Services};
@@ -225,7 +225,7 @@ mod tests {
             Ok(false)
         }
 
-        async fn keep_boot(&self, _: &Service, _: bool) -> Result<Option<bool>, String> {
+        async fn install_boot_service(&self, _: &Service, _: bool) -> Result<Option<bool>, String> {
             Ok(None)
         }
 
@@ -253,9 +253,9 @@ mod tests {
         }
     }
 
-    fn places(directory: &Path) -> BootPlaces {
+    fn paths(directory: &Path) -> BootPaths {
         let at = |name: &str| -> PathBuf { directory.join(name) };
-        BootPlaces {
+        BootPaths {
             document: at("boot.json"),
             state: at("state"),
             engine_config: at("daemon.json"),
@@ -267,14 +267,14 @@ mod tests {
         }
     }
 
-    fn machine<'a>(places: &'a BootPlaces, services: &WrittenDown) -> Machine<'a> {
+    fn machine<'a>(paths: &'a BootPaths, services: &WrittenDown) -> Machine<'a> {
         Machine {
-            engine: Engine::at(&places.socket),
-            state_volume: StateVolume::at(&places.state),
+            engine: Engine::at(&paths.socket),
+            state_volume: StateVolume::at(&paths.state),
             services: Box::new(services.clone()),
             steps: Steps::new(&"managers.m1".into(), &NoEvents),
             document: document(),
-            places,
+            paths,
             force_new_cluster: false,
         }
     }
@@ -307,44 +307,43 @@ mod tests {
     const FORMER: &str = r#""kit.uid=u","kit.address=managers.m1","kit.generation=6""#;
 
     #[tokio::test(start_paused = true)]
-    async fn an_engine_that_is_slow_is_asked_again_and_one_that_says_nothing_is_stopped() {
+    async fn slow_engine_is_retried_and_hung_one_is_stopped() {
         for (silent, labels, ours) in [(0, OURS, true), (1, OURS, true), (0, FORMER, false), (0, "", false)] {
             let directory = tempfile::tempdir().unwrap();
-            let (places, services) = (places(directory.path()), WrittenDown::default());
-            engine_at(&places.socket, silent, labels);
-            assert_eq!(machine(&places, &services).engine_is_ours().await.unwrap(), ours, "{labels}");
+            let (paths, services) = (paths(directory.path()), WrittenDown::default());
+            engine_at(&paths.socket, silent, labels);
+            assert_eq!(machine(&paths, &services).engine_is_ours().await.unwrap(), ours, "{labels}");
             assert_eq!(services.asked(), if ours { vec![] } else { vec!["stop"] });
         }
         let directory = tempfile::tempdir().unwrap();
-        let (places, services) = (places(directory.path()), WrittenDown::default());
-        engine_at(&places.socket, usize::MAX, OURS);
-        assert!(!machine(&places, &services).engine_is_ours().await.unwrap());
+        let (paths, services) = (paths(directory.path()), WrittenDown::default());
+        engine_at(&paths.socket, usize::MAX, OURS);
+        assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
         assert_eq!(services.asked(), ["stop"]);
         // If Docker cannot be stopped, nothing is mounted over its data.
         let cannot_stop = WrittenDown { cannot_stop: true, ..services };
-        let error = machine(&places, &cannot_stop).engine_is_ours().await.unwrap_err();
+        let error = machine(&paths, &cannot_stop).engine_is_ours().await.unwrap_err();
         assert_eq!(error.code, codes::ENGINE_NOT_STARTED);
     }
 
     #[tokio::test]
-    async fn where_nobody_listens_no_engine_runs_though_there_is_nothing_to_stop() {
+    async fn socket_without_listener_means_no_engine() {
         let directory = tempfile::tempdir().unwrap();
-        let (places, services) =
-            (places(directory.path()), WrittenDown { cannot_stop: true, ..WrittenDown::default() });
-        assert!(!machine(&places, &services).engine_is_ours().await.unwrap());
+        let (paths, services) = (paths(directory.path()), WrittenDown { cannot_stop: true, ..WrittenDown::default() });
+        assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
         // A socket of a Docker Engine that no longer runs.
-        drop(std::os::unix::net::UnixListener::bind(&places.socket).unwrap());
-        assert!(!machine(&places, &services).engine_is_ours().await.unwrap());
+        drop(std::os::unix::net::UnixListener::bind(&paths.socket).unwrap());
+        assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
         assert_eq!(services.asked(), ["stop", "stop"]);
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_engine_that_is_started_must_say_that_it_is_this_machine_s() {
+    async fn started_engine_must_have_the_machine_labels() {
         for (silent, labels, ours) in [(0, OURS, true), (3, OURS, true), (0, FORMER, false), (1, "", false)] {
             let directory = tempfile::tempdir().unwrap();
-            let (places, services) = (places(directory.path()), WrittenDown::default());
-            engine_at(&places.socket, silent, labels);
-            let started = machine(&places, &services).start_engine().await;
+            let (paths, services) = (paths(directory.path()), WrittenDown::default());
+            engine_at(&paths.socket, silent, labels);
+            let started = machine(&paths, &services).start_engine().await;
             if ours {
                 started.unwrap();
                 assert_eq!(services.asked(), ["start"]);

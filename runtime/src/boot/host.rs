@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
 use super::state_volume::{RECORD, StateVolume};
-use super::{BOOT, BootPlaces, POLL_INTERVAL, REPLICA, boot_service, secrets, setup};
+use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, secrets, setup};
 use crate::event_log::{EVENTS, EventRecord};
 use crate::machine::REVISION;
 use crate::{atomic_file, services};
@@ -28,39 +28,39 @@ const PING_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Kit's installation on this host.
 pub(crate) struct Installation<'a> {
-    pub(crate) places: &'a BootPlaces,
+    pub(crate) paths: &'a BootPaths,
 }
 
 impl Installation<'_> {
     /// Returns the path of a file in the directory of the boot document.
     pub(crate) fn file(&self, name: &str) -> PathBuf {
-        self.places.document.with_file_name(name)
+        self.paths.document.with_file_name(name)
     }
 
     /// Returns the Swarm node whose state is on the disk.
     pub(crate) fn node(&self) -> Result<Option<NodeId>, String> {
-        Ok(node_on_disk(&self.places.state).map_err(|error| error.to_string())?.map(|found| found.node))
+        Ok(node_on_disk(&self.paths.state).map_err(|error| error.to_string())?.map(|found| found.node))
     }
 
     /// Records the member that owns Docker's data directory.
     pub(crate) fn claim_data(&self, record: &VolumeRecord) -> Result<(), String> {
-        StateVolume::at(&self.places.state).write(record).map(drop).map_err(|error| error.message)
+        StateVolume::at(&self.paths.state).write(record).map(drop).map_err(|error| error.message)
     }
 
     /// Moves the Swarm state aside, so that the host can join as a new node. Images, containers and volumes stay. So does the state of a
     /// Docker that a person has started again, or has joined to a Swarm, since Kit stopped it.
     pub(crate) async fn retire_data(&self, now_ms: u64) -> Result<(), String> {
-        let swarm = self.places.state.join("swarm");
+        let swarm = self.paths.state.join("swarm");
         if swarm.exists() && self.record_of_other_node()?.is_none() && !self.engine_runs().await {
             let aside = swarm.with_extension(format!("retired-{now_ms}"));
             fs::rename(&swarm, aside).map_err(|error| format!("{}: {error}", swarm.display()))?;
         }
-        atomic_file::remove(&self.places.state.join(RECORD))
+        atomic_file::remove(&self.paths.state.join(RECORD))
     }
 
     /// Returns the record for the node on the disk, if that is not the recorded one.
     fn record_of_other_node(&self) -> Result<Option<VolumeRecord>, String> {
-        let found = StateVolume::at(&self.places.state).observe().map_err(|error| error.message)?;
+        let found = StateVolume::at(&self.paths.state).observe().map_err(|error| error.message)?;
         Ok(match (found.record, found.swarm) {
             (FoundRecord::Valid(record), FoundSwarm::Node { node, .. })
                 if record.node.as_ref().is_some_and(|known| *known != node) =>
@@ -76,7 +76,8 @@ impl Installation<'_> {
         if let Some(record) = self.record_of_other_node()? {
             self.claim_data(&record)?;
         }
-        let has_labels = EngineConfig::at(&self.places.engine_config).says(document).map_err(|error| error.message)?;
+        let has_labels =
+            EngineConfig::at(&self.paths.engine_config).has_labels(document).map_err(|error| error.message)?;
         if has_labels { Ok(()) } else { self.label_running_engine(document).await }
     }
 
@@ -97,7 +98,7 @@ impl Installation<'_> {
             (self.file(setup::SCRIPT), setup.as_deref()),
             (self.file(REVISION), revision),
             (self.file(secrets::OF_CLUSTER), secrets),
-            (self.places.document.clone(), Some(&document)),
+            (self.paths.document.clone(), Some(&document)),
         ];
         for (path, text) in files.iter().filter_map(|(path, text)| Some((path, (*text)?))) {
             let written = atomic_file::replace_private(path, text.as_bytes());
@@ -111,8 +112,8 @@ impl Installation<'_> {
         if !self.engine_runs().await {
             return Ok(());
         }
-        let (config, engine) = (EngineConfig::at(&self.places.engine_config), Engine::at(&self.places.socket));
-        config.say(document).map_err(|error| error.message)?;
+        let (config, engine) = (EngineConfig::at(&self.paths.engine_config), Engine::at(&self.paths.socket));
+        config.add_labels(document).map_err(|error| error.message)?;
         reload_engine().await?;
         let begun = Instant::now();
         while begun.elapsed() < RELOAD_TIMEOUT {
@@ -123,7 +124,7 @@ impl Installation<'_> {
             sleep(POLL_INTERVAL).await;
         }
         config.remove_labels().map_err(|error| error.message)?;
-        let path = self.places.engine_config.display();
+        let path = self.paths.engine_config.display();
         Err(format!("Docker did not reload {path}, and was left as it is; `journalctl -u docker` shows the reason"))
     }
 
@@ -133,13 +134,13 @@ impl Installation<'_> {
 
     /// Starts the boot, now and whenever the host starts.
     pub(crate) async fn start(&self) -> Result<(), String> {
-        services::of_this_machine(&self.places.units).keep_boot(&boot_service(self.places), false).await?;
+        services::of_this_machine(&self.paths.units).install_boot_service(&boot_service(self.paths), false).await?;
         run_command(&["systemctl", "restart", "--no-block", BOOT]).await.map(drop)
     }
 
     /// True if the boot runs whenever the host starts.
     pub(crate) fn is_started(&self) -> bool {
-        self.places.units.join(format!("multi-user.target.wants/{BOOT}.service")).exists()
+        self.paths.units.join(format!("multi-user.target.wants/{BOOT}.service")).exists()
     }
 
     /// Returns the error of the last boot, or that Docker does not answer.
@@ -150,21 +151,21 @@ impl Installation<'_> {
         if last.report.kind == "boot-failed" {
             return Some(HostProblem::BootFailed(last.report.message));
         }
-        let answers = timeout(PING_TIMEOUT, Engine::at(&self.places.socket).answers()).await;
+        let answers = timeout(PING_TIMEOUT, Engine::at(&self.paths.socket).answers()).await;
         (answers != Ok(true)).then_some(HostProblem::DockerDown)
     }
 
     /// Stops the boot and the controller for all time. Docker keeps running.
     pub(crate) async fn stop_kit(&self) -> Result<(), String> {
-        services::remove(&self.places.units, BOOT).await?;
-        services::remove(&self.places.units, REPLICA).await
+        services::remove(&self.paths.units, BOOT).await?;
+        services::remove(&self.paths.units, CONTROLLER).await
     }
 
     /// Stops Kit and Docker. Neither starts with the host, until [`Self::enable_engine`].
     pub(crate) async fn stop(&self) -> Result<(), String> {
         self.stop_kit().await?;
         run_command(&["systemctl", "disable", "docker.service", "docker.socket"]).await?;
-        services::of_this_machine(&self.places.units).stop().await?;
+        services::of_this_machine(&self.paths.units).stop().await?;
         self.remove_files()
     }
 
@@ -181,16 +182,16 @@ impl Installation<'_> {
     /// Removes Kit's services, labels and files, except the program and [`HOST_RECORD`]. Docker keeps running.
     pub(crate) async fn uninstall(&self) -> Result<(), String> {
         self.stop_kit().await?;
-        let had_labels = EngineConfig::at(&self.places.engine_config).remove_labels().map_err(|error| error.message)?;
+        let had_labels = EngineConfig::at(&self.paths.engine_config).remove_labels().map_err(|error| error.message)?;
         if had_labels && self.engine_runs().await {
             reload_engine().await?;
         }
         self.remove_files()?;
-        atomic_file::remove(&self.places.state.join("kit"))
+        atomic_file::remove(&self.paths.state.join("kit"))
     }
 
     fn remove_files(&self) -> Result<(), String> {
-        atomic_file::remove(&self.places.document)?;
+        atomic_file::remove(&self.paths.document)?;
         let names = [setup::SCRIPT, setup::DONE, REVISION, secrets::OF_CLUSTER, secrets::IN_SWARM, EVENTS];
         names.into_iter().try_for_each(|name| atomic_file::remove(&self.file(name)))
     }

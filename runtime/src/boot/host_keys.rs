@@ -18,7 +18,7 @@ const KEPT: &str = "kit/host-keys.json";
 const MAX_KEY_BYTES: usize = 16 << 10;
 
 /// Maximum size of the file, in bytes. A machine has three pairs of keys.
-const MAX_KEPT_BYTES: usize = 16 * MAX_KEY_BYTES;
+const MAX_SAVED_BYTES: usize = 16 * MAX_KEY_BYTES;
 
 /// Keys by file name. Cannot be printed, because half of them are secret.
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -73,7 +73,7 @@ impl HostKeys<'_> {
     /// Returns the keys on the volume. A damaged file counts as empty, and is replaced.
     fn kept(&self) -> io::Result<Keys> {
         let path = self.volume.join(KEPT);
-        let bytes = match atomic_file::read_limited(&path, MAX_KEPT_BYTES) {
+        let bytes = match atomic_file::read_limited(&path, MAX_SAVED_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
             read => read.map_err(|error| at(&path, &error))?,
         };

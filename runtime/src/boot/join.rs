@@ -7,13 +7,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use kit_graph::Secrets;
-use kit_model::{BootDocument, BootFinding, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin};
+use kit_model::{BootDocument, BootReport, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::own_address;
 use crate::error::OperatorError;
-use crate::join_protocol::{Answer, AskError, JoinGrant, PORT, Request, ask};
+use crate::join_protocol::{Answer, JoinGrant, JoinRequestError, PORT, Request, ask};
 use crate::{atomic_file, codes};
 
 /// File with the machine's nonce, in the directory of the boot document.
@@ -23,10 +23,10 @@ const NONCE: &str = "nonce.json";
 const MAX_NONCE_BYTES: usize = 1024;
 
 /// Pause after all managers were asked: the first one, and the maximum. Doubled each time. An election takes half a minute at most.
-const ASK_AGAIN_AFTER: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
+const RETRY_INTERVAL: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(8));
 
 /// Join requests of this machine.
-pub(super) struct Entering {
+pub(super) struct JoinAttempts {
     request: Request,
     pin: SwarmPin,
     managers: Vec<SocketAddr>,
@@ -39,7 +39,7 @@ pub(super) struct Entering {
 }
 
 /// Result of asking all managers.
-pub(super) enum Asked {
+pub(super) enum JoinOutcome {
     /// A manager accepted the ticket.
     Granted(JoinGrant),
     /// A manager sent the secrets for `setup`.
@@ -52,12 +52,12 @@ pub(super) enum Asked {
 
 /// The stored nonce. It belongs to one generation of the machine.
 #[derive(Serialize, Deserialize)]
-struct KeptNonce {
+struct StoredNonce {
     generation: Generation,
     nonce: Nonce,
 }
 
-impl Entering {
+impl JoinAttempts {
     /// Returns the join requests of the machine with the boot document `document` at `path`. None if it has no join ticket.
     pub(super) fn of(document: &BootDocument, path: &Path) -> Result<Option<Self>, OperatorError> {
         let Some(entry) = document.entry.as_deref().cloned() else { return Ok(None) };
@@ -72,33 +72,33 @@ impl Entering {
             pin: entry.pin,
             from,
             due: Instant::now(),
-            pause: ASK_AGAIN_AFTER.0,
+            pause: RETRY_INTERVAL.0,
             said: "no manager was asked yet".to_owned(),
         }))
     }
 
     /// Asks one manager after another. If one returns the address of the leader, that is next. Does nothing before the next attempt is due.
-    pub(super) async fn ask(&mut self) -> Asked {
-        self.ask_all(&self.request.clone()).await
+    pub(super) async fn ask(&mut self) -> JoinOutcome {
+        self.request_from_all(&self.request.clone()).await
     }
 
     /// Requests the secrets for the machine's `setup` in the same way.
-    pub(super) async fn ask_for_secrets(&mut self) -> Asked {
-        self.ask_all(&self.request.clone().for_secrets()).await
+    pub(super) async fn request_secrets(&mut self) -> JoinOutcome {
+        self.request_from_all(&self.request.clone().for_secrets()).await
     }
 
-    async fn ask_all(&mut self, request: &Request) -> Asked {
+    async fn request_from_all(&mut self, request: &Request) -> JoinOutcome {
         if Instant::now() < self.due {
-            return Asked::NotYet;
+            return JoinOutcome::NotYet;
         }
         let mut left = self.managers.clone();
         left.reverse();
         while let Some(manager) = left.pop() {
             match ask(manager, self.from, &self.pin, request).await {
-                Ok(Answer::Granted(grant)) => return Asked::Granted(grant),
-                Ok(Answer::Secrets(secrets)) => return Asked::Secrets(secrets),
+                Ok(Answer::Granted(grant)) => return JoinOutcome::Granted(grant),
+                Ok(Answer::Secrets(secrets)) => return JoinOutcome::Secrets(secrets),
                 Ok(Answer::Refused { code, message, passes: false }) => {
-                    return Asked::Never(format!("{}: {message} ({code})", manager.ip()));
+                    return JoinOutcome::Never(format!("{}: {message} ({code})", manager.ip()));
                 }
                 Ok(Answer::Refused { code, message, passes: true }) => {
                     // Only the leader refuses requests.
@@ -109,9 +109,9 @@ impl Entering {
                 Ok(Answer::Stored | Answer::Orders(_)) => {}
                 Ok(Answer::NotLeader { leader }) => {
                     self.said = format!("{}: not the Swarm leader", manager.ip());
-                    ask_next(&mut left, leader);
+                    prefer(&mut left, leader);
                 }
-                Err(error @ AskError::NoManager(_)) => {
+                Err(error @ JoinRequestError::NoManager(_)) => {
                     self.said = format!("{}: {error}", manager.ip());
                 }
                 // The answers of other managers are more useful than connection errors.
@@ -123,14 +123,14 @@ impl Entering {
             }
         }
         self.due = Instant::now() + self.pause;
-        self.pause = (self.pause * 2).min(ASK_AGAIN_AFTER.1);
-        Asked::NotYet
+        self.pause = (self.pause * 2).min(RETRY_INTERVAL.1);
+        JoinOutcome::NotYet
     }
 }
 
-impl Entering {
+impl JoinAttempts {
     /// Reports a boot error to the leader. Returns true if a manager accepted the report.
-    pub(super) async fn tell(&self, found: &BootFinding) -> bool {
+    pub(super) async fn emit(&self, found: &BootReport) -> bool {
         // Managers may have changed since the machine was created. A removed one gets no secret, and its answer is not used.
         let pin = SwarmPin { managers: Vec::new(), ..self.pin.clone() };
         matches!(self.report(found.clone(), &pin).await, Some(Answer::Stored))
@@ -144,21 +144,21 @@ impl Entering {
 
     /// Reports the state of the machine's stateful service to the leader, and returns its orders.
     pub(super) async fn report_service(&self, report: &ServiceReport) -> Option<ServiceOrders> {
-        match self.report(BootFinding::Service(report.clone()), &self.pin).await {
+        match self.report(BootReport::Service(report.clone()), &self.pin).await {
             Some(Answer::Orders(orders)) => Some(*orders),
             _ => None,
         }
     }
 
     /// Sends a report to one manager after another, and returns the answer of the leader.
-    async fn report(&self, found: BootFinding, pin: &SwarmPin) -> Option<Answer> {
+    async fn report(&self, found: BootReport, pin: &SwarmPin) -> Option<Answer> {
         let request = self.request.clone().reporting(found);
         let mut left = self.managers.clone();
         left.reverse();
         while let Some(manager) = left.pop() {
             match ask(manager, self.from, pin, &request).await {
                 Ok(answer @ (Answer::Stored | Answer::Orders(_))) => return Some(answer),
-                Ok(Answer::NotLeader { leader }) => ask_next(&mut left, leader),
+                Ok(Answer::NotLeader { leader }) => prefer(&mut left, leader),
                 Ok(Answer::Refused { .. } | Answer::Granted(_) | Answer::Secrets(_)) | Err(_) => {}
             }
         }
@@ -173,7 +173,7 @@ fn join_services(of_revision: &[IpAddr], pin: &SwarmPin, own: Option<IpAddr>) ->
 }
 
 /// Moves `leader` to the front of the queue.
-fn ask_next(left: &mut Vec<SocketAddr>, leader: Option<IpAddr>) {
+fn prefer(left: &mut Vec<SocketAddr>, leader: Option<IpAddr>) {
     if let Some(at) = left.iter().position(|other| Some(other.ip()) == leader) {
         let leader = left.remove(at);
         left.push(leader);
@@ -184,14 +184,14 @@ fn ask_next(left: &mut Vec<SocketAddr>, leader: Option<IpAddr>) {
 fn nonce_at(path: &Path, generation: Generation) -> io::Result<Nonce> {
     let kept = atomic_file::read_limited(path, MAX_NONCE_BYTES)?;
     // An unreadable one was never used, because it is written before.
-    let kept = kept.and_then(|bytes| serde_json::from_slice::<KeptNonce>(&bytes).ok());
+    let kept = kept.and_then(|bytes| serde_json::from_slice::<StoredNonce>(&bytes).ok());
     if let Some(kept) = kept.filter(|kept| kept.generation == generation) {
         return Ok(kept.nonce);
     }
     let mut bytes = [0; 16];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     let nonce = Nonce::new(bytes);
-    let kept = KeptNonce { generation, nonce: nonce.clone() };
+    let kept = StoredNonce { generation, nonce: nonce.clone() };
     atomic_file::replace_private(path, &serde_json::to_vec(&kept)?)?;
     Ok(nonce)
 }
@@ -203,7 +203,7 @@ pub(super) mod tests {
 
     use async_trait::async_trait;
     use kit_graph::SecretText;
-    use kit_model::{BootEntry, Ticket, TicketKey};
+    use kit_model::{JoinCredentials, Ticket, TicketKey};
     use tokio::net::TcpListener;
     use tokio::task::JoinHandle;
 
@@ -212,7 +212,7 @@ pub(super) mod tests {
     use crate::join_protocol::{self, JoinHandler, Rejected};
 
     #[test]
-    fn a_machine_is_known_again_after_a_crash_and_another_making_of_it_is_another() {
+    fn nonce_survives_a_crash_but_not_a_new_generation() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(NONCE);
         let first = nonce_at(&path, Generation(4)).unwrap();
@@ -226,14 +226,14 @@ pub(super) mod tests {
     }
 
     /// Join service with a fixed answer.
-    struct Says {
+    struct FixedAnswer {
         answer: Answer,
         number: usize,
         asked: Arc<Mutex<Vec<(usize, Nonce)>>>,
     }
 
     #[async_trait]
-    impl JoinHandler for Says {
+    impl JoinHandler for FixedAnswer {
         async fn answer(&self, request: Request, _: IpAddr) -> Answer {
             self.asked.lock().unwrap().push((self.number, request.nonce));
             self.answer.clone()
@@ -275,7 +275,7 @@ pub(super) mod tests {
     }
 
     impl Managers {
-        async fn saying(answers: Vec<Option<Answer>>) -> Self {
+        async fn with_answers(answers: Vec<Option<Answer>>) -> Self {
             let directory = tempfile::tempdir().unwrap();
             let pin = write_certificates(directory.path());
             let asked = Arc::new(Mutex::new(Vec::new()));
@@ -284,7 +284,7 @@ pub(super) mod tests {
             for (number, answer) in answers.into_iter().enumerate() {
                 let Some(answer) = answer else { continue };
                 let listener = listen(ips[number]).await;
-                let join_service = Arc::new(Says { answer, number: number + 1, asked: Arc::clone(&asked) });
+                let join_service = Arc::new(FixedAnswer { answer, number: number + 1, asked: Arc::clone(&asked) });
                 serving.push(tokio::spawn(join_protocol::serve(listener, directory.path().to_owned(), join_service)));
             }
             let (uid, address, generation) = ("u".into(), "workers.1".into(), Generation(4));
@@ -303,13 +303,13 @@ pub(super) mod tests {
                 disk: None,
                 data_disk: None,
                 spot: false,
-                entry: Some(Box::new(BootEntry { ticket, pin })),
+                entry: Some(Box::new(JoinCredentials { ticket, pin })),
             };
             Self { document, directory, asked, serving }
         }
 
-        fn entering(&self) -> Entering {
-            Entering::of(&self.document, &self.directory.path().join("boot.json")).unwrap().unwrap()
+        fn entering(&self) -> JoinAttempts {
+            JoinAttempts::of(&self.document, &self.directory.path().join("boot.json")).unwrap().unwrap()
         }
 
         fn asked(&self) -> Vec<usize> {
@@ -331,42 +331,42 @@ pub(super) mod tests {
     async fn managers_are_asked_in_turn_until_one_lets_the_machine_in() {
         let elsewhere = |leader| Some(Answer::NotLeader { leader });
         // The first manager does not answer. The second one returns the address of the leader, which is next.
-        let managers = Managers::saying(vec![None, elsewhere(Some(ip(4))), elsewhere(None), welcome()]).await;
+        let managers = Managers::with_answers(vec![None, elsewhere(Some(ip(4))), elsewhere(None), welcome()]).await;
         let mut entering = managers.entering();
-        let Asked::Granted(welcomed) = entering.ask().await else { panic!("{}", entering.said) };
+        let JoinOutcome::Granted(welcomed) = entering.ask().await else { panic!("{}", entering.said) };
         assert_eq!(welcomed.ip, ip(9));
         assert_eq!(managers.asked(), [2, 4]);
         drop(managers);
 
         // The revision no longer has the leader, which stays until this machine has joined.
-        let mut managers = Managers::saying(vec![elsewhere(None), welcome()]).await;
+        let mut managers = Managers::with_answers(vec![elsewhere(None), welcome()]).await;
         managers.document.manager_ips = vec![ip(1)];
         managers.document.entry.as_mut().unwrap().pin.ips = vec![ip(1), ip(2)];
-        assert!(matches!(managers.entering().ask().await, Asked::Granted(_)));
+        assert!(matches!(managers.entering().ask().await, JoinOutcome::Granted(_)));
         assert_eq!(managers.asked(), [1, 2]);
         drop(managers);
 
         // Without a leader, all managers are asked once before each pause.
-        let managers = Managers::saying(vec![elsewhere(None), elsewhere(Some(ip(77))), None]).await;
+        let managers = Managers::with_answers(vec![elsewhere(None), elsewhere(Some(ip(77))), None]).await;
         let mut entering = managers.entering();
-        assert!(matches!(entering.ask().await, Asked::NotYet));
+        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
         assert_eq!(managers.asked(), [1, 2]);
-        assert!(matches!(entering.ask().await, Asked::NotYet));
+        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
         assert!(managers.asked().is_empty());
-        tokio::time::sleep(ASK_AGAIN_AFTER.0).await;
-        assert!(matches!(entering.ask().await, Asked::NotYet));
+        tokio::time::sleep(RETRY_INTERVAL.0).await;
+        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
         // The next pause is twice as long.
-        tokio::time::sleep(ASK_AGAIN_AFTER.0).await;
-        assert!(matches!(entering.ask().await, Asked::NotYet));
+        tokio::time::sleep(RETRY_INTERVAL.0).await;
+        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
         assert_eq!(managers.asked(), [1, 2]);
         drop(managers);
 
         // After a temporary error, the same nonce is sent again, also after a crash. A permanent error ends the
         // attempts.
-        let managers = Managers::saying(vec![refused("no-machine", true), welcome()]).await;
-        assert!(matches!(managers.entering().ask().await, Asked::NotYet));
+        let managers = Managers::with_answers(vec![refused("no-machine", true), welcome()]).await;
+        assert!(matches!(managers.entering().ask().await, JoinOutcome::NotYet));
         let mut again = managers.entering();
-        assert!(matches!(again.ask().await, Asked::NotYet));
+        assert!(matches!(again.ask().await, JoinOutcome::NotYet));
         assert!(again.said.contains("(no-machine)"), "{}", again.said);
         let nonces: Vec<Nonce> = managers.asked.lock().unwrap().iter().map(|(_, nonce)| nonce.clone()).collect();
         assert!(
@@ -374,50 +374,51 @@ pub(super) mod tests {
             "only the leader refuses, and no other manager is asked after that"
         );
         drop(managers);
-        let managers = Managers::saying(vec![refused("other-nonce", false), welcome()]).await;
-        let Asked::Never(why) = managers.entering().ask().await else { panic!("expected a permanent refusal") };
+        let managers = Managers::with_answers(vec![refused("other-nonce", false), welcome()]).await;
+        let JoinOutcome::Never(why) = managers.entering().ask().await else { panic!("expected a permanent refusal") };
         assert!(why.contains("(other-nonce)"), "{why}");
         drop(managers);
 
         // The boot report is sent only to the leader.
-        let found = BootFinding::NewNode(kit_model::NewNodeReason::RaftLost);
+        let found = BootReport::NewNode(kit_model::NewNodeReason::RaftLost);
         let managers =
-            Managers::saying(vec![elsewhere(Some(ip(4))), None, Some(Answer::Stored), Some(Answer::Stored)]).await;
-        assert!(managers.entering().tell(&found).await);
+            Managers::with_answers(vec![elsewhere(Some(ip(4))), None, Some(Answer::Stored), Some(Answer::Stored)])
+                .await;
+        assert!(managers.entering().emit(&found).await);
         assert_eq!(managers.asked(), [1, 4]);
         drop(managers);
-        let managers = Managers::saying(vec![elsewhere(None), None, refused("wrong-ticket", false)]).await;
-        assert!(!managers.entering().tell(&found).await);
+        let managers = Managers::with_answers(vec![elsewhere(None), None, refused("wrong-ticket", false)]).await;
+        assert!(!managers.entering().emit(&found).await);
         assert_eq!(managers.asked(), [1, 3]);
         drop(managers);
 
         // A server that cannot prove that it is a manager of the Swarm gets no ticket.
-        let mut managers = Managers::saying(vec![welcome()]).await;
+        let mut managers = Managers::with_answers(vec![welcome()]).await;
         if let Some(entry) = &mut managers.document.entry {
             entry.pin.swarm = "another".to_owned();
         }
         let mut entering = managers.entering();
-        assert!(matches!(entering.ask().await, Asked::NotYet));
+        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
         assert!(entering.said.contains("not a manager of this Swarm"), "{}", entering.said);
         assert!(managers.asked().is_empty());
         drop(managers);
         // The Swarm's CA was rotated after the machine was created, so it does not send its ticket, and reports the possible cause.
-        let mut managers = Managers::saying(vec![welcome()]).await;
+        let mut managers = Managers::with_answers(vec![welcome()]).await;
         if let Some(entry) = &mut managers.document.entry {
             entry.pin.ca = vec![kit_model::CaDigest::of_der(b"the former")];
         }
         let mut entering = managers.entering();
-        assert!(matches!(entering.ask().await, Asked::NotYet));
+        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
         assert!(entering.said.contains("the CA was rotated after this machine was created"), "{}", entering.said);
         assert!(managers.asked().is_empty());
     }
 
     #[tokio::test]
-    async fn a_machine_without_a_ticket_asks_nobody() {
+    async fn machine_without_a_ticket_sends_no_request() {
         let directory = tempfile::tempdir().unwrap();
-        let managers = Managers::saying(Vec::new()).await;
+        let managers = Managers::with_answers(Vec::new()).await;
         let document = BootDocument { entry: None, ..managers.document.clone() };
-        assert!(Entering::of(&document, &directory.path().join("boot.json")).unwrap().is_none());
+        assert!(JoinAttempts::of(&document, &directory.path().join("boot.json")).unwrap().is_none());
         assert!(!directory.path().join(NONCE).exists());
     }
 }

@@ -21,9 +21,9 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
-use kit_model::{BootDocument, BootFinding, NodeId, Spec};
-use kit_planner::{BootRefusal, BootStep, Entry, VolumeRecord, boot, boot_new_cluster};
-use kit_swarm::{Engine, EngineError, Part};
+use kit_model::{BootDocument, BootReport, NodeId, Spec};
+use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
+use kit_swarm::{Engine, EngineError, SwarmMembership};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::codes;
@@ -36,7 +36,7 @@ use crate::services::{self, Service, Services};
 use disk::Disk;
 pub(crate) use host::{HOST_RECORD, Installation};
 use host_keys::HostKeys;
-use join::{Asked, Entering};
+use join::{JoinAttempts, JoinOutcome};
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
 pub use service::run_service;
@@ -56,19 +56,19 @@ const PART_TIMEOUT: Duration = Duration::from_secs(3);
 const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Timeout for a new machine to join. Its join ticket expires then.
-const ENTRY_TIMEOUT: Duration = Duration::from_secs(900);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Interval for reporting to the managers that Docker fails to join the Swarm.
 const REPORT_EVERY: Duration = Duration::from_secs(30);
 
 /// Timeout for reporting to the managers that Docker is not started. The boot then fails, and is repeated.
-const TELL_TIMEOUT: Duration = Duration::from_secs(20);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Time for which an interrupted boot continues to create a file system. It takes seconds, and systemd kills the process after 90 s.
-const WHOLE_TIMEOUT: Duration = Duration::from_secs(60);
+const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Name of the controller's service.
-const REPLICA: &str = "kit";
+const CONTROLLER: &str = "kit";
 
 /// Name of the service that boots a machine with systemd.
 const BOOT: &str = "kit-boot";
@@ -86,11 +86,11 @@ const LOCK: &str = "boot.lock";
 const OTHER_BOOT_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Address at which a manager's controller serves HTTP. Only its own machine can reach it, so it needs no password.
-pub const REPLICA_LISTENS: &str = "127.0.0.1:24864";
+pub const CONTROLLER_LISTENS: &str = "127.0.0.1:24864";
 
 /// Paths on the machine.
 #[derive(Debug, Clone)]
-pub struct BootPlaces {
+pub struct BootPaths {
     /// The boot document.
     pub document: PathBuf,
     /// Docker's data directory, where the volume is mounted. [`BootDocument::data`] replaces it.
@@ -127,24 +127,24 @@ pub struct Booted {
 /// # Errors
 /// If a step fails. The next call continues there.
 pub async fn boot_machine(
-    places: &BootPlaces,
+    paths: &BootPaths,
     force_new_cluster: bool,
     events: &dyn EventSink,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Booted>, OperatorError> {
-    let document = document_of(places)?;
-    let state = document.data.as_ref().map_or_else(|| places.state.clone(), PathBuf::from);
-    let places = &BootPlaces { state, ..places.clone() };
+    let document = document_of(paths)?;
+    let state = document.data.as_ref().map_or_else(|| paths.state.clone(), PathBuf::from);
+    let paths = &BootPaths { state, ..paths.clone() };
     let mut machine = Machine {
-        engine: Engine::at(&places.socket),
-        state_volume: StateVolume::at(&places.state),
-        services: services::of_this_machine(&places.units),
+        engine: Engine::at(&paths.socket),
+        state_volume: StateVolume::at(&paths.state),
+        services: services::of_this_machine(&paths.units),
         steps: Steps::new(&document.address, events),
         document,
-        places,
+        paths,
         force_new_cluster,
     };
-    let Some(booted) = until_whole(machine.boot_alone(), interrupted, disk::none_is_made()).await else {
+    let Some(booted) = until_interrupted(machine.boot_alone(), interrupted, disk::wait_for_mkfs()).await else {
         return Ok(None);
     };
     match &booted {
@@ -154,8 +154,8 @@ pub async fn boot_machine(
     booted.map(Some)
 }
 
-/// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most [`WHOLE_TIMEOUT`].
-async fn until_whole<T>(
+/// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most [`FINISH_TIMEOUT`].
+async fn until_interrupted<T>(
     work: impl Future<Output = T>,
     interrupted: impl Future<Output = ()>,
     whole: impl Future<Output = ()>,
@@ -173,19 +173,19 @@ async fn until_whole<T>(
             done = &mut work => Some(done),
         }
     };
-    timeout(WHOLE_TIMEOUT, last).await.unwrap_or_default()
+    timeout(FINISH_TIMEOUT, last).await.unwrap_or_default()
 }
 
-fn document_of(places: &BootPlaces) -> Result<BootDocument, OperatorError> {
-    let path = places.document.display();
+fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
+    let path = paths.document.display();
     let bad = |why: String| OperatorError::new(codes::BAD_BOOT_DOCUMENT, why);
-    let document = boot_document_at(&places.document).map_err(|error| bad(format!("{path}: {error}")))?;
+    let document = boot_document_at(&paths.document).map_err(|error| bad(format!("{path}: {error}")))?;
     document.ok_or_else(|| bad(format!("this machine was not created by Kit: {path} does not exist")))
 }
 
 struct Machine<'a> {
     document: BootDocument,
-    places: &'a BootPlaces,
+    paths: &'a BootPaths,
     engine: Engine,
     state_volume: StateVolume,
     services: Box<dyn Services>,
@@ -196,7 +196,7 @@ struct Machine<'a> {
 impl Machine<'_> {
     /// Boots once no other boot of this machine is running.
     async fn boot_alone(&mut self) -> Result<Booted, OperatorError> {
-        let path = self.places.document.with_file_name(LOCK);
+        let path = self.paths.document.with_file_name(LOCK);
         let failed =
             |error: std::io::Error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()));
         let _alone = match FileLock::try_take(&path).map_err(failed)? {
@@ -216,24 +216,24 @@ impl Machine<'_> {
             "boot-document",
             format!("{}, {role}, of cluster {}, generation {}", document.address, document.uid, document.generation.0),
         );
-        self.keep_boot().await?;
+        self.install_boot_service().await?;
         if self.document.data.is_some() {
             return self.boot_service().await;
         }
         if self.is_host() {
-            let accepted = Installation { places: self.places }.accept_changes(&self.document).await;
+            let accepted = Installation { paths: self.paths }.accept_changes(&self.document).await;
             accepted.map_err(|why| OperatorError::new(codes::ENGINE_NOT_STARTED, why))?;
         }
         let mut runs = self.engine_is_ours().await?;
         self.force_new_cluster &= !runs || !self.has_leader().await;
-        let (finding, record, entry) = self.judge(&mut runs).await?;
+        let (finding, record, entry) = self.decide_join(&mut runs).await?;
         self.claim_volume(&finding, record).await?;
         if let Err(error) = self.mount_data_volume().await {
             // Containers would write to the root disk.
             return Err(self.without_engine(runs, error).await);
         }
         runs &= !self.set_up(&[]).await?;
-        if let Entry::ForceNewCluster(_) = entry {
+        if let SwarmEntry::ForceNewCluster(_) = entry {
             self.stop_engine().await?;
             self.forget_docker_state()?;
             runs = false;
@@ -242,18 +242,18 @@ impl Machine<'_> {
             self.steps.is("boot-engine", "Docker is running with the labels of this member".to_owned());
         } else if let Err(error) = self.start_engine().await {
             // Docker reads its Swarm state at each start, and fails if that is damaged. Only a person can decide to give it up.
-            if let Entry::As(_) = entry {
-                self.tell(BootFinding::DockerFails(error.message.clone())).await;
+            if let SwarmEntry::As(_) = entry {
+                self.emit(BootReport::DockerFails(error.message.clone())).await;
             }
             return Err(error);
         }
-        if let Entry::Begin | Entry::LetIn = entry {
+        if let SwarmEntry::Init | SwarmEntry::Join = entry {
             self.check_firewall().await?;
         }
         match entry {
-            Entry::Begin => self.begin_swarm().await?,
-            Entry::ForceNewCluster(_) => self.force_new_cluster().await?,
-            Entry::As(_) | Entry::LetIn | Entry::Apart => {}
+            SwarmEntry::Init => self.init_swarm().await?,
+            SwarmEntry::ForceNewCluster(_) => self.force_new_cluster().await?,
+            SwarmEntry::As(_) | SwarmEntry::Join | SwarmEntry::NoSwarm => {}
         }
         self.share_secrets().await?;
         if self.document.manager {
@@ -266,12 +266,12 @@ impl Machine<'_> {
 
     /// True on a host that Kit did not create.
     fn is_host(&self) -> bool {
-        self.places.document.with_file_name(HOST_RECORD).exists()
+        self.paths.document.with_file_name(HOST_RECORD).exists()
     }
 
     /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left alone.
     async fn boot_service(&mut self) -> Result<Booted, OperatorError> {
-        let (finding, record, _) = self.judge(&mut false).await?;
+        let (finding, record, _) = self.decide_join(&mut false).await?;
         self.claim_volume(&finding, record).await?;
         let variables = self.prepare_service().await?;
         self.set_up(&variables).await?;
@@ -283,19 +283,19 @@ impl Machine<'_> {
         let Some(data) = &self.document.data_disk else { return Ok(()) };
         let is_mounted = is_mounted(data.mount.as_ref())
             .map_err(|error| OperatorError::new(codes::NO_VOLUME, format!("{}: {error}", data.mount)))?;
-        let mounted = Disk::of_data(&self.document, &self.places.document, data).mount(is_mounted).await?;
+        let mounted = Disk::of_data(&self.document, &self.paths.document, data).mount(is_mounted).await?;
         mounted.report(&data.disk.serial, &mut self.steps);
         Ok(())
     }
 
     /// Records the member on its volume, and restores the SSH host keys from there.
-    async fn claim_volume(&mut self, finding: &BootFinding, record: Option<VolumeRecord>) -> Result<(), OperatorError> {
+    async fn claim_volume(&mut self, finding: &BootReport, record: Option<VolumeRecord>) -> Result<(), OperatorError> {
         if let Some(record) = record {
             self.state_volume.write(&record)?;
             self.steps.did("boot-identity", format!("the empty volume now belongs to {}", record.address));
         } else {
             let what = match finding {
-                BootFinding::NewNode(reason) => format!("the volume belongs to this member: {reason}"),
+                BootReport::NewNode(reason) => format!("the volume belongs to this member: {reason}"),
                 _ => "the volume belongs to this member, with the state of its node".to_owned(),
             };
             self.steps.is("boot-identity", what);
@@ -307,13 +307,14 @@ impl Machine<'_> {
     }
 
     /// Installs the boot service. This is the first step, so that a failed boot is repeated.
-    async fn keep_boot(&mut self) -> Result<(), OperatorError> {
+    async fn install_boot_service(&mut self) -> Result<(), OperatorError> {
         // Docker on a host has no volume to wait for.
         let guards_engine = self.document.data.is_none() && !self.is_host();
-        let kept = self.services.keep_boot(&boot_service(self.places), guards_engine).await.map_err(|why| {
-            let why = format!("cannot install {BOOT}.service: {why}");
-            OperatorError::new(codes::ENGINE_NOT_STARTED, why)
-        })?;
+        let kept =
+            self.services.install_boot_service(&boot_service(self.paths), guards_engine).await.map_err(|why| {
+                let why = format!("cannot install {BOOT}.service: {why}");
+                OperatorError::new(codes::ENGINE_NOT_STARTED, why)
+            })?;
         let what = format!("{BOOT}.service boots this machine");
         match kept {
             Some(true) => self.steps.did("boot-units", what),
@@ -324,17 +325,20 @@ impl Machine<'_> {
     }
 
     /// Mounts and checks the volume, and decides how the machine joins the Swarm. Stops Docker if it must not run.
-    async fn judge(&mut self, runs: &mut bool) -> Result<(BootFinding, Option<VolumeRecord>, Entry), OperatorError> {
+    async fn decide_join(
+        &mut self,
+        runs: &mut bool,
+    ) -> Result<(BootReport, Option<VolumeRecord>, SwarmEntry), OperatorError> {
         let mut found = self.state_volume.observe()?;
         if let Some(disk) = &self.document.disk {
             let result =
-                Disk::of(&self.document, &self.places.document, disk, &self.places.state).mount(found.mounted).await;
+                Disk::of(&self.document, &self.paths.document, disk, &self.paths.state).mount(found.mounted).await;
             let mounted = match result {
                 Ok(mounted) => mounted,
                 Err(error) => {
                     // Only a wrong volume is reported. A missing one may still be attached.
                     if error.code == codes::WRONG_VOLUME {
-                        self.tell(BootFinding::Refused(error.message.clone())).await;
+                        self.emit(BootReport::Refused(error.message.clone())).await;
                     }
                     return Err(self.without_engine(*runs, error).await);
                 }
@@ -361,7 +365,7 @@ impl Machine<'_> {
                 OperatorError::new(codes::STATE_UNREADABLE, "the state of a removed node is still on the volume")
             }
             BootStep::StayOff(reason) => {
-                self.tell(BootFinding::NewNode(reason)).await;
+                self.emit(BootReport::NewNode(reason)).await;
                 OperatorError::new(codes::ENGINE_STAYS_OFF, format!("Docker is not started: {reason}")).with_help(
                     format!(
                         "to let it join as a new node with the other data on its volume, run `kitc resume --rejoin {}` on another manager; if \
@@ -373,7 +377,7 @@ impl Machine<'_> {
             BootStep::Refuse(refusal) => {
                 let error = self.refused(&refusal);
                 if error.code == codes::WRONG_VOLUME {
-                    self.tell(BootFinding::Refused(error.message.clone())).await;
+                    self.emit(BootReport::Refused(error.message.clone())).await;
                 }
                 error
             }
@@ -382,10 +386,10 @@ impl Machine<'_> {
     }
 
     /// Reports to the managers why Docker is not started. A machine without a join ticket cannot prove its identity, and reports nothing.
-    async fn tell(&self, found: BootFinding) {
-        let entering = Entering::of(&self.document, &self.places.document);
+    async fn emit(&self, found: BootReport) {
+        let entering = JoinAttempts::of(&self.document, &self.paths.document);
         let told = match &entering {
-            Ok(Some(entering)) => timeout(TELL_TIMEOUT, entering.tell(&found)).await.unwrap_or(false),
+            Ok(Some(entering)) => timeout(REPORT_TIMEOUT, entering.emit(&found)).await.unwrap_or(false),
             Ok(None) | Err(_) => false,
         };
         if told {
@@ -397,7 +401,7 @@ impl Machine<'_> {
     }
 
     fn refused(&self, refusal: &BootRefusal) -> OperatorError {
-        let state = self.places.state.display();
+        let state = self.paths.state.display();
         let wrong = |why: String| {
             OperatorError::new(codes::WRONG_VOLUME, why)
                 .with_help("nothing was changed; check to which machine the volume belongs")
@@ -431,9 +435,9 @@ impl Machine<'_> {
     }
 
     async fn try_host_keys(&mut self) -> Result<(), String> {
-        let keys = HostKeys { ssh: &self.places.ssh, volume: &self.places.state };
+        let keys = HostKeys { ssh: &self.paths.ssh, volume: &self.paths.state };
         // On the machine's root disk. Once it exists, the machine's keys count, and no longer those on the volume.
-        let settled = self.places.document.with_file_name("host-keys-settled");
+        let settled = self.paths.document.with_file_name("host-keys-settled");
         let is_new = !settled.exists();
         if is_new && keys.take_over().map_err(|error| error.to_string())? {
             self.services.renew_ssh().await?;
@@ -448,17 +452,17 @@ impl Machine<'_> {
         Ok(())
     }
 
-    async fn begin_swarm(&mut self) -> Result<(), OperatorError> {
-        if self.part().await? != Part::None {
+    async fn init_swarm(&mut self) -> Result<(), OperatorError> {
+        if self.part().await? != SwarmMembership::None {
             return Ok(());
         }
         let ip = own_address::of_manager(&self.document)?;
         let failed = |why: String| OperatorError::new(codes::NOT_IN_SWARM, why);
-        let revision = ThisMachine::new(&self.places.document).given_revision(&self.document.revision);
+        let revision = ThisMachine::new(&self.paths.document).boot_revision(&self.document.revision);
         let spec = revision.as_ref().map(Spec::from_graph).transpose();
         let spec = spec.map_err(|error| failed(format!("the first revision on this machine is invalid: {error}")))?;
         let pool = spec.and_then(|spec| spec.overlay_pool);
-        let begun = self.engine.begin_swarm(ip, pool).await;
+        let begun = self.engine.init_swarm(ip, pool).await;
         begun.map_err(|error| failed(format!("cannot initialize the Swarm: {error}")))?;
         let pool = pool.map(|pool| format!("; overlay networks use addresses of {pool}")).unwrap_or_default();
         self.steps.did("boot-swarm", format!("initialized the Swarm at {ip}{pool}"));
@@ -468,7 +472,7 @@ impl Machine<'_> {
     async fn start_controller(&mut self) -> Result<(), OperatorError> {
         let failed =
             |why: String| OperatorError::new(codes::REPLICA_NOT_STARTED, format!("cannot start the controller: {why}"));
-        let started = self.services.keep(&controller(&self.places.program)).await.map_err(failed)?;
+        let started = self.services.keep(&controller(&self.paths.program)).await.map_err(failed)?;
         let what = "the controller is running, and starts with the machine".to_owned();
         if started {
             self.steps.did("boot-replica", what)
@@ -479,16 +483,16 @@ impl Machine<'_> {
     }
 
     /// Waits until the machine's node is in the Swarm, and records its ID on the volume.
-    async fn come_in(&mut self, entry: Entry) -> Result<Option<NodeId>, OperatorError> {
+    async fn come_in(&mut self, entry: SwarmEntry) -> Result<Option<NodeId>, OperatorError> {
         let mut entering = match entry {
-            Entry::LetIn => Entering::of(&self.document, &self.places.document)?,
-            Entry::As(_) | Entry::ForceNewCluster(_) | Entry::Begin | Entry::Apart => None,
+            SwarmEntry::Join => JoinAttempts::of(&self.document, &self.paths.document)?,
+            SwarmEntry::As(_) | SwarmEntry::ForceNewCluster(_) | SwarmEntry::Init | SwarmEntry::NoSwarm => None,
         };
         let (expected, time_limit) = match entry {
-            Entry::As(node) | Entry::ForceNewCluster(node) => (Some(node), RETURN_TIMEOUT),
-            Entry::Begin => (None, RETURN_TIMEOUT),
-            Entry::LetIn => (None, ENTRY_TIMEOUT),
-            Entry::Apart => return Ok(None),
+            SwarmEntry::As(node) | SwarmEntry::ForceNewCluster(node) => (Some(node), RETURN_TIMEOUT),
+            SwarmEntry::Init => (None, RETURN_TIMEOUT),
+            SwarmEntry::Join => (None, JOIN_TIMEOUT),
+            SwarmEntry::NoSwarm => return Ok(None),
         };
         let begun = Instant::now();
         let mut told = String::new();
@@ -496,27 +500,27 @@ impl Machine<'_> {
         let node = loop {
             let part = self.part().await?;
             // The managers keep a report for two minutes.
-            if let Part::Pending(why) = &part
+            if let SwarmMembership::Pending(why) = &part
                 && !why.is_empty()
                 && expected.is_some()
                 && begun.elapsed() > RETURN_TIMEOUT / 2
                 && reported.is_none_or(|at: Instant| at.elapsed() > REPORT_EVERY)
             {
-                self.tell(BootFinding::DockerFails(why.clone())).await;
+                self.emit(BootReport::DockerFails(why.clone())).await;
                 reported = Some(Instant::now());
             }
             let said = match part {
-                Part::Active { node, .. } => break node,
-                Part::None if expected.is_some() => {
+                SwarmMembership::Active { node, .. } => break node,
+                SwarmMembership::None if expected.is_some() => {
                     return Err(OperatorError::new(codes::NOT_IN_SWARM, "Docker has lost its Swarm state"));
                 }
-                Part::None => match &mut entering {
-                    Some(entering) => self.ask_to_enter(entering).await?,
+                SwarmMembership::None => match &mut entering {
+                    Some(entering) => self.request_join(entering).await?,
                     None => "this machine has no join ticket".to_owned(),
                 },
-                Part::Locked => return Err(locked()),
-                Part::Pending(why) if why.is_empty() => "Docker is joining the Swarm".to_owned(),
-                Part::Pending(why) => format!("Docker is joining the Swarm: {why}"),
+                SwarmMembership::Locked => return Err(locked()),
+                SwarmMembership::Pending(why) if why.is_empty() => "Docker is joining the Swarm".to_owned(),
+                SwarmMembership::Pending(why) => format!("Docker is joining the Swarm: {why}"),
             };
             if begun.elapsed() > time_limit {
                 return Err(OperatorError::new(
@@ -549,13 +553,13 @@ impl Machine<'_> {
     }
 
     /// Sends the join ticket to the managers, and lets Docker join if one accepts it. Returns what the machine waits for.
-    async fn ask_to_enter(&mut self, entering: &mut Entering) -> Result<String, OperatorError> {
+    async fn request_join(&mut self, entering: &mut JoinAttempts) -> Result<String, OperatorError> {
         let welcome = match entering.ask().await {
-            Asked::Granted(welcome) => welcome,
-            Asked::Secrets(_) | Asked::NotYet => {
+            JoinOutcome::Granted(welcome) => welcome,
+            JoinOutcome::Secrets(_) | JoinOutcome::NotYet => {
                 return Ok(format!("waiting for a manager to accept the join ticket; {}", entering.said));
             }
-            Asked::Never(why) => {
+            JoinOutcome::Never(why) => {
                 return Err(OperatorError::new(
                     codes::TICKET_REFUSED,
                     format!("the managers refused the join ticket: {why}"),
@@ -564,7 +568,7 @@ impl Machine<'_> {
             }
         };
         // Docker continues to join, even after a timeout of this request.
-        Ok(match self.engine.enter_swarm(&welcome.token, &welcome.managers, welcome.ip).await {
+        Ok(match self.engine.join_swarm(&welcome.token, &welcome.managers, welcome.ip).await {
             Ok(()) => {
                 self.steps.did(
                     "boot-swarm",
@@ -578,7 +582,7 @@ impl Machine<'_> {
 
     /// Returns the machine's role in the Swarm. Repeats the request if Docker does not answer, with longer and longer timeouts: Docker finishes all of
     /// them.
-    async fn part(&self) -> Result<Part, OperatorError> {
+    async fn part(&self) -> Result<SwarmMembership, OperatorError> {
         let begun = Instant::now();
         let mut time_limit = PART_TIMEOUT;
         loop {
@@ -609,13 +613,13 @@ fn silent(error: &EngineError) -> OperatorError {
 }
 
 /// Returns the service that boots a machine with systemd.
-fn boot_service(places: &BootPlaces) -> Service {
+fn boot_service(paths: &BootPaths) -> Service {
     let word = |path: &std::path::Path| path.display().to_string();
-    let user_data = places.document.with_file_name(USER_DATA);
+    let user_data = paths.document.with_file_name(USER_DATA);
     let command = if user_data.exists() {
         vec!["/bin/sh".to_owned(), word(&user_data)]
     } else {
-        vec![word(&places.program), "boot".to_owned(), word(&places.document)]
+        vec![word(&paths.program), "boot".to_owned(), word(&paths.document)]
     };
     Service { name: BOOT, description: "Kit boots this machine", command }
 }
@@ -624,9 +628,9 @@ fn boot_service(places: &BootPlaces) -> Service {
 fn controller(program: &std::path::Path) -> Service {
     let program = program.display().to_string();
     Service {
-        name: REPLICA,
+        name: CONTROLLER,
         description: "Kit keeps this cluster as its file says",
-        command: [&program, "apply", "--watch", "--listen", REPLICA_LISTENS].map(str::to_owned).to_vec(),
+        command: [&program, "apply", "--watch", "--listen", CONTROLLER_LISTENS].map(str::to_owned).to_vec(),
     }
 }
 
@@ -640,9 +644,9 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn an_interrupt_waits_for_what_must_be_whole_and_for_nothing_else() {
-        assert_eq!(until_whole(ready(1), pending(), pending()).await, Some(1));
-        assert_eq!(until_whole(pending::<u8>(), ready(()), ready(())).await, None);
+    async fn interrupt_waits_only_for_critical_steps() {
+        assert_eq!(until_interrupted(ready(1), pending(), pending()).await, Some(1));
+        assert_eq!(until_interrupted(pending::<u8>(), ready(()), ready(())).await, None);
         let begun = Instant::now();
         let in_the_middle = Arc::new(Mutex::new(0));
         let work = async {
@@ -654,10 +658,10 @@ mod tests {
         };
         let interrupted = sleep(Duration::from_secs(1));
         let whole = async { drop(in_the_middle.lock().await) };
-        assert_eq!(until_whole(work, interrupted, whole).await, None);
+        assert_eq!(until_interrupted(work, interrupted, whole).await, None);
         assert_eq!((*in_the_middle.lock().await, begun.elapsed().as_secs()), (1, 20));
         // If the work is never complete, there is no wait for it.
-        assert_eq!(until_whole(pending::<u8>(), ready(()), pending()).await, None);
-        assert_eq!(begun.elapsed().as_secs(), 20 + WHOLE_TIMEOUT.as_secs());
+        assert_eq!(until_interrupted(pending::<u8>(), ready(()), pending()).await, None);
+        assert_eq!(begun.elapsed().as_secs(), 20 + FINISH_TIMEOUT.as_secs());
     }
 }

@@ -7,7 +7,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use kit_model::ManagerState;
 use kit_swarm::{Engine, committed_on_disk, node_on_disk};
 
-use super::{BootPlaces, Machine, own_address};
+use super::{BootPaths, Machine, own_address};
 use crate::codes;
 use crate::error::OperatorError;
 
@@ -19,15 +19,15 @@ const DOCKER_STATE: &str = "swarm/docker-state.json";
 ///
 /// # Errors
 /// If the state cannot be read.
-pub async fn manager_state(places: &BootPlaces) -> Result<Option<ManagerState>, OperatorError> {
+pub async fn manager_state(paths: &BootPaths) -> Result<Option<ManagerState>, OperatorError> {
     let unreadable = |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
-    let Some(found) = node_on_disk(&places.state).map_err(unreadable)? else { return Ok(None) };
+    let Some(found) = node_on_disk(&paths.state).map_err(unreadable)? else { return Ok(None) };
     Ok(Some(ManagerState {
         node: found.node,
         expires_s: found.expires_s,
         clock_s: SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs(),
-        committed: committed_on_disk(&places.state).map_err(unreadable)?,
-        has_leader: Engine::at(&places.socket).swarm_pin().await.is_ok(),
+        committed: committed_on_disk(&paths.state).map_err(unreadable)?,
+        has_leader: Engine::at(&paths.socket).swarm_pin().await.is_ok(),
     }))
 }
 
@@ -39,7 +39,7 @@ impl Machine<'_> {
 
     /// Renames the file in which Docker records that its node was in a Swarm. Docker must not run. The Raft state and the node's key stay.
     pub(super) fn forget_docker_state(&self) -> Result<(), OperatorError> {
-        let path = self.places.state.join(DOCKER_STATE);
+        let path = self.paths.state.join(DOCKER_STATE);
         match fs::rename(&path, path.with_extension("json.before")) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display())))

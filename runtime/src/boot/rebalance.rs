@@ -3,11 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use kit_model::BootFinding;
+use kit_model::BootReport;
 use tokio::time::sleep;
 
-use super::join::Entering;
-use super::{BootPlaces, Machine, document_of};
+use super::join::JoinAttempts;
+use super::{BootPaths, Machine, document_of};
 use crate::codes;
 use crate::error::OperatorError;
 use crate::services::Service;
@@ -27,7 +27,7 @@ impl Machine<'_> {
         if !self.document.spot || self.document.entry.is_none() {
             return;
         }
-        let [program, document] = [&self.places.program, &self.places.document].map(|path| path.display().to_string());
+        let [program, document] = [&self.paths.program, &self.paths.document].map(|path| path.display().to_string());
         let command = vec![program, "boot".to_owned(), "--rebalance".to_owned(), document];
         let service = Service { name: SERVICE, description: "Kit reports rebalance recommendations", command };
         match self.services.keep(&service).await {
@@ -42,16 +42,16 @@ impl Machine<'_> {
 ///
 /// # Errors
 /// If this machine has no boot document or no join ticket.
-pub async fn report_rebalance(places: &BootPlaces) -> Result<Infallible, OperatorError> {
-    let document = document_of(places)?;
-    let managers = Entering::of(&document, &places.document)?
+pub async fn report_rebalance(paths: &BootPaths) -> Result<Infallible, OperatorError> {
+    let document = document_of(paths)?;
+    let managers = JoinAttempts::of(&document, &paths.document)?
         .ok_or_else(|| OperatorError::new(codes::BAD_BOOT_DOCUMENT, "this machine has no join ticket"))?;
     #[cfg(feature = "aws")]
     kit_aws::rebalance_recommendation(CHECK_EVERY).await;
     #[cfg(not(feature = "aws"))]
     std::future::pending::<()>().await;
     loop {
-        let is_accepted = managers.tell(&BootFinding::Rebalance(document.generation)).await;
+        let is_accepted = managers.emit(&BootReport::Rebalance(document.generation)).await;
         sleep(if is_accepted { REPORT_EVERY } else { CHECK_EVERY }).await;
     }
 }

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kit_graph::{Graph, Script, Secrets};
-use kit_swarm::{ManagerEngine, Part};
+use kit_swarm::{ManagerEngine, SwarmMembership};
 use tokio::time::{Instant, sleep};
 use zeroize::Zeroizing;
 
-use super::join::{Asked, Entering};
-use super::{ENTRY_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT};
+use super::join::{JoinAttempts, JoinOutcome};
+use super::{JOIN_TIMEOUT, Machine, POLL_INTERVAL, RETURN_TIMEOUT};
 use crate::error::OperatorError;
 use crate::machine::ThisMachine;
 use crate::{atomic_file, codes, providers, services};
@@ -47,36 +47,36 @@ impl Machine<'_> {
                 };
                 names.iter().filter_map(of).collect()
             }
-            None => self.ask_for_secrets().await?,
+            None => self.request_secrets().await?,
         };
         if let Some(missing) = names.iter().find(|name| secrets.get(name).is_none()) {
             let why = format!("the setup script reads the secret {missing}, which this machine did not get");
             return Err(OperatorError::new(codes::SETUP_FAILED, why));
         }
         if self.document.has_volume {
-            self.keep_copy(&secrets)?;
+            self.save_copy(&secrets)?;
         }
         Ok(secrets)
     }
 
     /// Asks the managers. Without a leader, returns the copy on the volume.
-    async fn ask_for_secrets(&mut self) -> Result<Secrets, OperatorError> {
+    async fn request_secrets(&mut self) -> Result<Secrets, OperatorError> {
         let copy = self.copy()?;
-        let mut entering = Entering::of(&self.document, &self.places.document)?;
+        let mut entering = JoinAttempts::of(&self.document, &self.paths.document)?;
         let begun = Instant::now();
-        let time_limit = if copy.is_some() { COPY_AFTER } else { ENTRY_TIMEOUT };
+        let time_limit = if copy.is_some() { COPY_AFTER } else { JOIN_TIMEOUT };
         let mut said = "this machine has no join ticket".to_owned();
         while let Some(entering) = &mut entering {
-            match entering.ask_for_secrets().await {
-                Asked::Secrets(secrets) => {
+            match entering.request_secrets().await {
+                JoinOutcome::Secrets(secrets) => {
                     self.steps.is("boot-secrets", "got the secrets of the setup script from a manager".to_owned());
                     return Ok(secrets);
                 }
-                Asked::Never(why) => {
+                JoinOutcome::Never(why) => {
                     said = why;
                     break;
                 }
-                Asked::Granted(_) | Asked::NotYet => {}
+                JoinOutcome::Granted(_) | JoinOutcome::NotYet => {}
             }
             if said != entering.said {
                 said.clone_from(&entering.said);
@@ -111,8 +111,8 @@ impl Machine<'_> {
         let uid = self.document.uid.clone();
         let manager = ManagerEngine::new(self.engine.clone(), uid.clone(), services::engine_of_this_machine())
             .map_err(|error| failed(error.to_string()))?;
-        manager.keep_secrets(&secrets, &[]).await.map_err(|error| failed(error.to_string()))?;
-        let provider = providers::provider_of(&graph, providers::ReachedFrom::Manager)?;
+        manager.store_secrets(&secrets, &[]).await.map_err(|error| failed(error.to_string()))?;
+        let provider = providers::provider_of(&graph, providers::ProviderAccess::Manager)?;
         provider.forget_secrets(&uid).await.map_err(|error| failed(error.to_string()))?;
         let written = match fs::remove_file(self.sibling(OF_CLUSTER)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -128,12 +128,12 @@ impl Machine<'_> {
         if !self.document.seed || self.sibling(IN_SWARM).exists() {
             return Ok(None);
         }
-        let graph = ThisMachine::new(&self.places.document).given_revision(&self.document.revision);
+        let graph = ThisMachine::new(&self.paths.document).boot_revision(&self.document.revision);
         let Some(graph) = graph.filter(|graph| !graph.fingerprints.is_empty()) else { return Ok(None) };
         if let Some(secrets) = read(&self.sibling(OF_CLUSTER))? {
             return Ok(Some((graph, secrets)));
         }
-        let provider = providers::provider_of(&graph, providers::ReachedFrom::Manager)?;
+        let provider = providers::provider_of(&graph, providers::ProviderAccess::Manager)?;
         let begun = Instant::now();
         loop {
             match provider.secrets(&self.document.uid).await {
@@ -151,7 +151,7 @@ impl Machine<'_> {
     /// Waits until Docker is a manager that answers.
     async fn until_manager(&self) -> Result<(), OperatorError> {
         let begun = Instant::now();
-        while !matches!(self.part().await?, Part::Active { is_manager: true, .. }) {
+        while !matches!(self.part().await?, SwarmMembership::Active { is_manager: true, .. }) {
             if begun.elapsed() > RETURN_TIMEOUT {
                 let why = format!("this machine is not a Swarm manager after {} s", RETURN_TIMEOUT.as_secs());
                 return Err(OperatorError::new(codes::NOT_IN_SWARM, why));
@@ -162,18 +162,18 @@ impl Machine<'_> {
     }
 
     fn copy(&self) -> Result<Option<Secrets>, OperatorError> {
-        if self.document.has_volume { read(&self.places.state.join(COPY)) } else { Ok(None) }
+        if self.document.has_volume { read(&self.paths.state.join(COPY)) } else { Ok(None) }
     }
 
-    fn keep_copy(&self, secrets: &Secrets) -> Result<(), OperatorError> {
-        let path = self.places.state.join(COPY);
+    fn save_copy(&self, secrets: &Secrets) -> Result<(), OperatorError> {
+        let path = self.paths.state.join(COPY);
         let made = path.parent().map_or(Ok(()), fs::create_dir_all);
         made.and_then(|()| atomic_file::replace_private(&path, &secrets.to_json()))
             .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display())))
     }
 
     fn sibling(&self, name: &str) -> PathBuf {
-        self.places.document.with_file_name(name)
+        self.paths.document.with_file_name(name)
     }
 }
 

@@ -14,16 +14,16 @@ use serde::{Deserialize, Serialize};
 use tokio::process::Command;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::join::Entering;
+use super::join::JoinAttempts;
 use super::state_volume::StateVolume;
-use super::{BootPlaces, ENTRY_TIMEOUT, Machine, document_of};
+use super::{BootPaths, JOIN_TIMEOUT, Machine, document_of};
 use crate::atomic_file;
 use crate::clock::{Clock as _, SystemClock};
 use crate::codes;
 use crate::error::OperatorError;
 use crate::event_log::{EventRecord, EventSink};
 use crate::mounts::is_mounted;
-use crate::services::{ErrorOutput, Kept, Service, Told, Until};
+use crate::services::{ErrorOutput, RestartUntil, Service, ServiceEvents, SupervisedService};
 
 /// Name of the service with `kitc boot --service`.
 pub(super) const SERVICE: &str = "kit-service";
@@ -159,14 +159,14 @@ fn command_line(environment: &Path, shell: &str, script: &Path) -> Vec<String> {
 }
 
 /// Forwards events, and keeps the last one about an end of the service.
-struct ServiceEnds {
+struct LastServiceExit {
     events: Arc<dyn EventSink>,
     last: Mutex<Option<(Instant, String)>>,
 }
 
-impl ServiceEnds {
-    fn told(self: &Arc<Self>, document: &BootDocument) -> Told {
-        Told { events: Arc::clone(self) as _, address: Some(document.address.clone()) }
+impl LastServiceExit {
+    fn reporter(self: &Arc<Self>, document: &BootDocument) -> ServiceEvents {
+        ServiceEvents { events: Arc::clone(self) as _, address: Some(document.address.clone()) }
     }
 
     /// Returns why the service ended in the last minute. It is the better reason for a failed health check.
@@ -176,7 +176,7 @@ impl ServiceEnds {
     }
 }
 
-impl EventSink for ServiceEnds {
+impl EventSink for LastServiceExit {
     fn event(&self, event: &EventRecord) {
         let last = Some((Instant::now(), event.report.message.clone()));
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = last;
@@ -186,8 +186,8 @@ impl EventSink for ServiceEnds {
 
 impl Machine<'_> {
     fn member(&self) -> Member<'_> {
-        let directory = self.places.document.parent().unwrap_or(Path::new("/")).to_owned();
-        Member { document: &self.document, directory, data: self.places.state.clone() }
+        let directory = self.paths.document.parent().unwrap_or(Path::new("/")).to_owned();
+        Member { document: &self.document, directory, data: self.paths.state.clone() }
     }
 
     /// Gets the first orders from the leader, and saves them for the scripts. Returns the variables of these.
@@ -196,12 +196,12 @@ impl Machine<'_> {
         let unreadable = |error: io::Error| failed(format!("cannot prepare the service: {error}"));
         let former = self.member().progress().map_err(unreadable)?;
         let generation = self.document.generation;
-        let entering = Entering::of(&self.document, &self.places.document)?;
+        let entering = JoinAttempts::of(&self.document, &self.paths.document)?;
         let entering = entering.ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
         let report = ServiceReport { generation, failure: Some("the machine is booting".to_owned()), removed: None };
         let begun = Instant::now();
         self.steps.is("boot-service", "waiting for the members of the service from a manager".to_owned());
-        let time_limit = if former.is_some() { LAST_ORDERS_AFTER } else { ENTRY_TIMEOUT };
+        let time_limit = if former.is_some() { LAST_ORDERS_AFTER } else { JOIN_TIMEOUT };
         let orders = loop {
             if let Some(orders) = entering.report_service(&report).await {
                 break Some(orders);
@@ -230,7 +230,7 @@ impl Machine<'_> {
     /// Starts the service, now and at each start of the machine.
     pub(super) async fn start_service(&mut self) -> Result<(), OperatorError> {
         let word = |path: &Path| path.display().to_string();
-        let command = [&*word(&self.places.program), "boot", "--service", &word(&self.places.document)];
+        let command = [&*word(&self.paths.program), "boot", "--service", &word(&self.paths.document)];
         let description = "Kit runs the stateful service of this machine";
         let service = Service { name: SERVICE, description, command: command.map(str::to_owned).to_vec() };
         let started =
@@ -252,29 +252,34 @@ impl Machine<'_> {
 /// # Errors
 /// If this machine has no such service, or its volume cannot be read.
 pub async fn run_service(
-    places: &BootPlaces,
+    paths: &BootPaths,
     events: Arc<dyn EventSink>,
     interrupted: impl Future<Output = ()>,
 ) -> Result<(), OperatorError> {
-    let document = document_of(places)?;
+    let document = document_of(paths)?;
     let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
     let data = document.data.clone().ok_or_else(|| unreadable("this machine has no stateful service".to_owned()))?;
-    let directory = places.document.parent().unwrap_or(Path::new("/")).to_owned();
+    let directory = paths.document.parent().unwrap_or(Path::new("/")).to_owned();
     let member = Member { document: &document, directory, data: data.into() };
-    let told = Told { events, address: Some(document.address.clone()) };
+    let reporter = ServiceEvents { events, address: Some(document.address.clone()) };
     let mut running = None;
     let result = tokio::select! {
-        result = member.keep(places, &told, &mut running) => result.map_err(|error| unreadable(error.to_string())),
+        result = member.keep(paths, &reporter, &mut running) => result.map_err(|error| unreadable(error.to_string())),
         () = interrupted => Ok(()),
     };
     if let Some(running) = running.take() {
-        Kept::stop(running).await;
+        SupervisedService::stop(running).await;
     }
     result
 }
 
 impl Member<'_> {
-    async fn keep(&self, places: &BootPlaces, told: &Told, running: &mut Option<Kept>) -> io::Result<()> {
+    async fn keep(
+        &self,
+        paths: &BootPaths,
+        reporter: &ServiceEvents,
+        running: &mut Option<SupervisedService>,
+    ) -> io::Result<()> {
         // After a reboot, the volume may not be mounted yet.
         let mut progress = loop {
             let is_mounted = !self.document.has_volume || is_mounted(&self.data)?;
@@ -287,12 +292,12 @@ impl Member<'_> {
             sleep(STARTING_REPORT_EVERY).await;
         };
         let entering =
-            Entering::of(self.document, &places.document).map_err(|error| io::Error::other(error.message))?;
+            JoinAttempts::of(self.document, &paths.document).map_err(|error| io::Error::other(error.message))?;
         let mut entering = entering.ok_or_else(|| io::Error::other("this machine has no join ticket"))?;
         if progress.generation == self.document.generation {
             entering.follow(&progress.orders);
         }
-        let ends = Arc::new(ServiceEnds { events: Arc::clone(&told.events), last: Mutex::default() });
+        let ends = Arc::new(LastServiceExit { events: Arc::clone(&reporter.events), last: Mutex::default() });
         let mut removed = None;
         let mut received_ms = 0;
         loop {
@@ -303,7 +308,9 @@ impl Member<'_> {
                 if is_new && removed != order {
                     match self.remove(&progress.orders, &address, member.ip).await {
                         Ok(()) => removed = order,
-                        Err(why) => told.warn("service", format!("cannot remove {address} from the service: {why}")),
+                        Err(why) => {
+                            reporter.warn("service", format!("cannot remove {address} from the service: {why}"))
+                        }
                     }
                 }
             }
@@ -318,7 +325,9 @@ impl Member<'_> {
                     // The volume may be full. The next orders are saved again.
                     match self.save(&next) {
                         Ok(()) => progress = next,
-                        Err(error) => told.warn("service", format!("cannot save the orders of the managers: {error}")),
+                        Err(error) => {
+                            reporter.warn("service", format!("cannot save the orders of the managers: {error}"))
+                        }
                     }
                 }
             }
@@ -330,8 +339,8 @@ impl Member<'_> {
     async fn next_step(
         &self,
         progress: &mut Progress,
-        running: &mut Option<Kept>,
-        ends: &Arc<ServiceEnds>,
+        running: &mut Option<SupervisedService>,
+        ends: &Arc<LastServiceExit>,
     ) -> Result<(), String> {
         let save = |next: &Progress| self.save(next).map_err(|error| format!("cannot write to its volume: {error}"));
         if !progress.may_run {
@@ -345,7 +354,8 @@ impl Member<'_> {
         }
         if running.is_none() {
             let line = self.command(&progress.orders, "run").unwrap_or_default();
-            *running = Some(Kept::start("service", line, Until::Stopped, ends.told(self.document)));
+            *running =
+                Some(SupervisedService::start("service", line, RestartUntil::Stopped, ends.reporter(self.document)));
         }
         if progress.joins && !progress.promoted {
             self.run(&progress.orders, "promote", &[]).await.map_err(|why| format!("joining the service; {why}"))?;
@@ -377,7 +387,9 @@ mod tests {
     use std::net::IpAddr;
 
     use async_trait::async_trait;
-    use kit_model::{BootEntry, BootFinding, Membership, ServiceMember, ServiceStage, SwarmPin, Ticket, TicketKey};
+    use kit_model::{
+        BootReport, JoinCredentials, Membership, ServiceMember, ServiceStage, SwarmPin, Ticket, TicketKey,
+    };
 
     use super::*;
     use crate::boot::join::tests::{ip, listen};
@@ -399,7 +411,7 @@ mod tests {
     #[async_trait]
     impl JoinHandler for Leader {
         async fn answer(&self, request: Request, _: IpAddr) -> Answer {
-            if let Some(BootFinding::Service(report)) = request.found {
+            if let Some(BootReport::Service(report)) = request.found {
                 *self.last.lock().unwrap() = Some(report);
             }
             Answer::Orders(Box::new(self.orders.clone()))
@@ -472,7 +484,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: Some(Box::new(BootEntry { ticket, pin: pin.clone() })),
+            entry: Some(Box::new(JoinCredentials { ticket, pin: pin.clone() })),
         };
         fs::create_dir_all(path("data/kit")).unwrap();
         fs::write(path("boot.json"), serde_json::to_vec(&document).unwrap()).unwrap();
@@ -494,7 +506,7 @@ mod tests {
         };
         member.save(&progress).unwrap();
 
-        let places = BootPlaces {
+        let paths = BootPaths {
             document: path("boot.json"),
             state: path("data"),
             engine_config: path("daemon.json"),
@@ -514,7 +526,7 @@ mod tests {
         // The second start continues with the data.
         for _ in 0..2 {
             *leader.last.lock().unwrap() = None;
-            timeout(Duration::from_secs(30), run_service(&places, Arc::new(NoEvents), is_done()))
+            timeout(Duration::from_secs(30), run_service(&paths, Arc::new(NoEvents), is_done()))
                 .await
                 .unwrap()
                 .unwrap();

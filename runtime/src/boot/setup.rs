@@ -37,7 +37,7 @@ impl Machine<'_> {
     /// Runs the script with these environment variables, unless it succeeded before. Returns true if it ran: Docker must then be restarted to read its
     /// configuration again.
     pub(super) async fn set_up(&mut self, variables: &[(&str, String)]) -> Result<bool, OperatorError> {
-        let document = &self.places.document;
+        let document = &self.paths.document;
         if document.with_file_name(DONE).exists() {
             return Ok(false);
         }
@@ -46,11 +46,11 @@ impl Machine<'_> {
         // The script may install Docker, which starts at once. The volume and the labels must be ready.
         let has_engine = self.document.data.is_none();
         if has_engine {
-            EngineConfig::at(&self.places.engine_config).say(&self.document)?;
+            EngineConfig::at(&self.paths.engine_config).add_labels(&self.document)?;
             self.services.let_engine_start().map_err(|why| failed(&why))?;
         }
         self.steps.is("boot-setup", "running the setup script".to_owned());
-        run(&script, &secrets, variables, document, &self.places.run).await?;
+        run(&script, &secrets, variables, document, &self.paths.run).await?;
         atomic_file::replace(&document.with_file_name(DONE), b"").map_err(|error| failed(&error.to_string()))?;
         self.steps.did("boot-setup", "the setup script succeeded".to_owned());
         if !has_engine {
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_script_reads_its_secrets_from_a_file_that_is_gone_afterwards() {
+    async fn secrets_file_is_removed_after_the_script() {
         let directory = tempfile::tempdir().unwrap();
         let (document, memory) = (directory.path().join("boot.json"), directory.path().join("run"));
         let secrets: Secrets = [("token".to_owned(), SecretText::new("hunt'er".to_owned()))].into_iter().collect();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn a_script_is_read_as_its_provider_wrote_it() {
+    fn script_file_round_trip() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(SCRIPT);
         assert_eq!(script_at(&path).unwrap(), None);

@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_volume_says_whose_it_is() {
+    fn volume_record_names_its_member() {
         let directory = tempfile::tempdir().unwrap();
         let state_volume = StateVolume::at(directory.path());
         let empty = state_volume.observe().unwrap();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_removed_node_leaves_all_data_but_its_swarm_state() {
+    fn removed_node_loses_only_its_swarm_state() {
         let directory = tempfile::tempdir().unwrap();
         let state_volume = StateVolume::at(directory.path());
         let kept = ["volumes/db/_data/rows", "image/layer", "kit/members/managers.m1/key"];

@@ -19,7 +19,7 @@ impl<'a> Steps<'a> {
 
     /// Reports a step that had nothing to change.
     pub(super) fn is(&self, kind: &str, what: String) {
-        self.tell(report(Level::Info, kind, what), None);
+        self.emit(report(Level::Info, kind, what), None);
     }
 
     /// Reports a step that changed something.
@@ -30,7 +30,7 @@ impl<'a> Steps<'a> {
 
     /// Reports a warning.
     pub(super) fn warn(&self, kind: &str, what: String) {
-        self.tell(report(Level::Warn, kind, what), None);
+        self.emit(report(Level::Warn, kind, what), None);
     }
 
     pub(super) const fn changed(&self) -> usize {
@@ -49,10 +49,10 @@ impl<'a> Steps<'a> {
             what.push_str("; ");
             what.push_str(help);
         }
-        self.tell(report(Level::Error, "boot-failed", what), Some(error.code));
+        self.emit(report(Level::Error, "boot-failed", what), Some(error.code));
     }
 
-    fn tell(&self, report: Report, code: Option<&str>) {
+    fn emit(&self, report: Report, code: Option<&str>) {
         let mut record = EventRecord::new(SystemClock.now().wall_ms, Some(self.address.clone()), report);
         record.code = code.map(str::to_owned);
         self.events.event(&record);

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use async_trait::async_trait;
 use kit_model::{
-    Action, Address, Admission, Authority, BootDocument, BootEntry, BootFinding, CaDigest, CallId, ContentHash, Epoch,
-    Generation, LeaderDetector, Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket, TicketKey,
-    Token, VolumeId,
+    Action, Address, Admission, Authority, BootDocument, BootReport, CaDigest, CallId, ContentHash, Epoch, Generation,
+    JoinCredentials, LeaderDetector, Lease, MachineId, Provider, ProviderError, SwarmControl, SwarmPin, Ticket,
+    TicketKey, Token, VolumeId,
 };
 
 use super::*;
@@ -31,7 +31,7 @@ pub(crate) struct World {
     pub(crate) most: AtomicUsize,
     pub(crate) sent: AtomicUsize,
     /// Join data for new machines. None if it is not available.
-    pub(crate) entry: Option<BootEntry>,
+    pub(crate) entry: Option<JoinCredentials>,
     /// Boot document of the last request for a machine.
     pub(crate) told: Mutex<Option<BootDocument>>,
 }
@@ -120,7 +120,7 @@ impl SwarmControl for World {
         Ok(())
     }
 
-    async fn entry(&self, _: &BootDocument) -> Result<Option<BootEntry>, String> {
+    async fn entry(&self, _: &BootDocument) -> Result<Option<JoinCredentials>, String> {
         self.entry.clone().map(Some).ok_or_else(|| "no quorum".to_owned())
     }
 }
@@ -136,7 +136,7 @@ impl Host for World {
         None
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         Vec::new()
     }
 }
@@ -299,7 +299,7 @@ fn create_machine(authority: Authority) -> Call {
 async fn new_machine_gets_ticket_except_during_recovery() {
     let directory = tempfile::tempdir().unwrap();
     let ticket = Ticket::of(&TicketKey::new([1; 32]), &"u".into(), &"managers.m2".into(), Generation(4));
-    let entry = BootEntry {
+    let entry = JoinCredentials {
         ticket,
         pin: SwarmPin {
             swarm: "s".to_owned(),
@@ -400,7 +400,7 @@ async fn only_one_controller_runs_for_a_member() {
     sleep(Duration::from_millis(50)).await;
     assert!(matches!(
         controller().run(IfRunning::Exit, stopping.clone()).await.unwrap(),
-        ControllerExit::RunsElsewhere
+        ControllerExit::AlreadyRunning
     ));
     let waits = tokio::spawn(controller().run(IfRunning::Wait, stopping));
     sleep(Duration::from_millis(50)).await;

@@ -24,7 +24,7 @@ const ANSWERED_WITHIN: Duration = Duration::from_secs(60);
 
 /// Reason why there is no answer.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub(crate) enum AskError {
+pub(crate) enum JoinRequestError {
     /// The connection failed.
     #[error("cannot connect: {0}")]
     Unreachable(String),
@@ -43,15 +43,15 @@ pub(crate) async fn ask(
     from: Option<IpAddr>,
     pin: &SwarmPin,
     request: &Request,
-) -> Result<Answer, AskError> {
-    let unreachable = |error: io::Error| AskError::Unreachable(error.to_string());
+) -> Result<Answer, JoinRequestError> {
+    let unreachable = |error: io::Error| JoinRequestError::Unreachable(error.to_string());
     let stream = match timeout(CONNECT_WITHIN, connect(manager, from)).await {
         Ok(connected) => connected.map_err(unreachable)?,
-        Err(_) => return Err(AskError::Unreachable(format!("timeout after {} s", CONNECT_WITHIN.as_secs()))),
+        Err(_) => return Err(JoinRequestError::Unreachable(format!("timeout after {} s", CONNECT_WITHIN.as_secs()))),
     };
     match timeout(ANSWERED_WITHIN, exchange(stream, pin, request)).await {
         Ok(answer) => answer,
-        Err(_) => Err(AskError::Broken(format!("timeout after {} s", ANSWERED_WITHIN.as_secs()))),
+        Err(_) => Err(JoinRequestError::Broken(format!("timeout after {} s", ANSWERED_WITHIN.as_secs()))),
     }
 }
 
@@ -63,8 +63,8 @@ async fn connect(manager: SocketAddr, from: Option<IpAddr>) -> io::Result<TcpStr
     socket.connect(manager).await
 }
 
-async fn exchange(stream: TcpStream, pin: &SwarmPin, request: &Request) -> Result<Answer, AskError> {
-    let broken = |why: String| AskError::Broken(why);
+async fn exchange(stream: TcpStream, pin: &SwarmPin, request: &Request) -> Result<Answer, JoinRequestError> {
+    let broken = |why: String| JoinRequestError::Broken(why);
     let provider = Arc::new(ring::default_provider());
     let verifier = PinnedManager { pin: pin.clone(), provider: Arc::clone(&provider) };
     let config = ClientConfig::builder_with_provider(provider)
@@ -77,8 +77,8 @@ async fn exchange(stream: TcpStream, pin: &SwarmPin, request: &Request) -> Resul
     let name = ServerName::try_from(MANAGER).map_err(|error| broken(error.to_string()))?;
     let mut stream = TlsConnector::from(Arc::new(config)).connect(name, stream).await.map_err(|error| {
         match error.get_ref().and_then(|error| error.downcast_ref::<rustls::Error>()) {
-            Some(rustls::Error::InvalidCertificate(why)) => AskError::NoManager(why.to_string()),
-            _ => AskError::Broken(error.to_string()),
+            Some(rustls::Error::InvalidCertificate(why)) => JoinRequestError::NoManager(why.to_string()),
+            _ => JoinRequestError::Broken(error.to_string()),
         }
     })?;
     write_request(&mut stream, request).await.map_err(|error| broken(error.to_string()))?;

@@ -11,7 +11,7 @@ mod program;
 mod server;
 mod wire;
 
-pub(crate) use client::{AskError, ask};
+pub(crate) use client::{JoinRequestError, ask};
 #[cfg(feature = "aws")]
 pub(crate) use program::PROGRAM_PATH;
 pub(crate) use server::{JoinHandler, Rejected, serve};

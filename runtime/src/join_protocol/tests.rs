@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
 
 use super::wire::MAX_REQUEST_BYTES;
-use super::{Answer, AskError, JoinGrant, JoinHandler, Rejected, Request, ask, serve};
+use super::{Answer, JoinGrant, JoinHandler, JoinRequestError, Rejected, Request, ask, serve};
 
 const SWARM: &str = "uy7blzdq36d0omg72t2mp5kw5";
 
@@ -144,7 +144,7 @@ impl Manager {
         Self { directory, handler, at, pin: pin(ca), serving }
     }
 
-    async fn ask(&self) -> Result<Answer, AskError> {
+    async fn ask(&self) -> Result<Answer, JoinRequestError> {
         ask(self.at, None, &self.pin, &request()).await
     }
 
@@ -219,12 +219,12 @@ async fn renewed_certificate_is_used() {
     let mut manager = Manager::with(&first, &MANAGER).await;
     assert_eq!(manager.ask().await, Ok(granted()));
     write(manager.directory.path(), &MANAGER, &second, &second.pem());
-    assert!(matches!(manager.ask().await, Err(AskError::NoManager(_))));
+    assert!(matches!(manager.ask().await, Err(JoinRequestError::NoManager(_))));
     manager.pin.ca.push(CaDigest::of_der(second.der()));
     assert_eq!(manager.ask().await, Ok(granted()));
     // An incomplete file rejects connections until the next renewal.
     std::fs::write(manager.directory.path().join("swarm-node.key"), "-----BEGIN PRIVATE KEY-----\n").unwrap();
-    assert!(matches!(manager.ask().await, Err(AskError::Broken(_))));
+    assert!(matches!(manager.ask().await, Err(JoinRequestError::Broken(_))));
     assert_eq!(manager.rejected(2).await.last(), Some(&"no-certificate"));
     write(manager.directory.path(), &MANAGER, &second, &second.pem());
     assert_eq!(manager.ask().await, Ok(granted()));
@@ -247,7 +247,7 @@ async fn earlier_ca_is_accepted_after_a_rotation() {
     assert_eq!(manager.ask().await, Ok(granted()));
     // A manager that started after the rotation does not know the earlier CA.
     let answer = ask(restarted.at, None, &manager.pin, &request()).await;
-    assert!(matches!(answer, Err(AskError::NoManager(_))), "{answer:?}");
+    assert!(matches!(answer, Err(JoinRequestError::NoManager(_))), "{answer:?}");
 }
 
 #[tokio::test]
@@ -273,7 +273,7 @@ async fn request_is_sent_only_to_managers_of_the_swarm() {
     let pin = valid.pin.clone();
     for (what, manager) in &table {
         let answer = ask(manager.at, None, &pin, &request()).await;
-        assert!(matches!(answer, Err(AskError::NoManager(_))), "{what}: {answer:?}");
+        assert!(matches!(answer, Err(JoinRequestError::NoManager(_))), "{what}: {answer:?}");
         assert!(manager.handler.requests.lock().unwrap().is_empty(), "{what}");
     }
     assert_eq!(ask(valid.at, None, &pin, &request()).await, Ok(granted()));
@@ -316,7 +316,7 @@ async fn open_connections_are_limited_by_address() {
     for _ in 0..4 {
         held.push(TcpStream::connect(manager.at).await.unwrap());
     }
-    assert!(matches!(manager.ask().await, Err(AskError::Broken(_))));
+    assert!(matches!(manager.ask().await, Err(JoinRequestError::Broken(_))));
     assert_eq!(manager.rejected(1).await, ["too-many-connections"]);
     let other = Some([127, 0, 0, 9].into());
     assert_eq!(ask(manager.at, other, &manager.pin, &request()).await, Ok(granted()));
@@ -331,5 +331,5 @@ async fn refused_connection_is_unreachable() {
     let at = listener.local_addr().unwrap();
     drop(listener);
     let pin = SwarmPin { swarm: SWARM.to_owned(), ca: Vec::new(), managers: Vec::new(), ips: Vec::new() };
-    assert!(matches!(ask(at, None, &pin, &request()).await, Err(AskError::Unreachable(_))));
+    assert!(matches!(ask(at, None, &pin, &request()).await, Err(JoinRequestError::Unreachable(_))));
 }

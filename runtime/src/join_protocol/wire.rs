@@ -5,7 +5,7 @@ use std::io;
 use std::net::IpAddr;
 
 use kit_graph::{SecretText, Secrets};
-use kit_model::{Address, BootFinding, ClusterUid, Generation, Nonce, ServiceOrders, Ticket};
+use kit_model::{Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
@@ -37,7 +37,7 @@ pub(crate) struct Request {
     pub nonce: Nonce,
     /// The boot error, if the machine reports why it did not start Docker, instead of joining.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub found: Option<BootFinding>,
+    pub found: Option<BootReport>,
     /// True if it asks for the secrets that its `setup` reads, and does not join yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
@@ -56,7 +56,7 @@ impl Request {
     }
 
     /// Converts to a report of a boot error.
-    pub(crate) fn reporting(self, found: BootFinding) -> Self {
+    pub(crate) fn reporting(self, found: BootReport) -> Self {
         Self { found: Some(found), ..self }
     }
 

@@ -2,7 +2,7 @@
 //! machine, and the ticket was not used before. The use of the ticket is committed before the answer. The Swarm's join token is sent over TLS, and
 //! never written to a file.
 
-mod findings;
+mod boot_reports;
 mod refusals;
 mod worker;
 
@@ -25,15 +25,15 @@ use crate::controller::Context;
 use crate::event_log::{EventLog, EventRecord, EventSink, report};
 use crate::join_protocol::{self, Answer, JoinHandler, PORT, Rejected, Request};
 use crate::own_program::{OWN_PROGRAM, own_sha256};
-pub(crate) use findings::Findings;
+pub(crate) use boot_reports::BootReports;
 use refusals::Refusals;
-use worker::{Asked, JoinWorker};
+use worker::{JoinWorker, QueuedRequest};
 
 /// Interval between attempts to listen, if the machine does not have its IP address yet.
 const LISTEN_EVERY: Duration = Duration::from_secs(5);
 
 /// Pause before a restart after a panic.
-const BEGIN_ANEW_AFTER: Duration = Duration::from_secs(5);
+const RESTART_AFTER: Duration = Duration::from_secs(5);
 
 /// Maximum number of waiting requests, the same as that of connections.
 const MAX_WAITING: usize = 64;
@@ -68,11 +68,11 @@ impl Tokens for ManagerEngine {
     }
 
     async fn token(&self, role: NodeRole) -> Result<SecretText, String> {
-        self.engine().entry_token(role).await.map_err(|error| error.to_string())
+        self.engine().join_token(role).await.map_err(|error| error.to_string())
     }
 
     async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>) -> Result<(), String> {
-        self.engine().change_entry_tokens(roles).await.map_err(|error| error.to_string())
+        self.engine().rotate_join_tokens(roles).await.map_err(|error| error.to_string())
     }
 
     async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, String> {
@@ -93,7 +93,7 @@ pub struct JoinService {
     pub(crate) policy: Policy,
     pub(crate) reporter: Arc<EventReporter>,
     /// Reports of machines that did not start Docker.
-    pub(crate) findings: Findings,
+    pub(crate) findings: BootReports,
 }
 
 impl JoinService {
@@ -106,9 +106,9 @@ impl JoinService {
             work.spawn(Arc::clone(&join_service).work());
             if let Some(Err(error)) = work.join_next().await {
                 let what = format!("the join service crashed because of a bug in kitc; restarting it: {error}");
-                join_service.reporter.tell(Level::Error, "restart", None, what);
+                join_service.reporter.emit(Level::Error, "restart", None, what);
             }
-            sleep(BEGIN_ANEW_AFTER).await;
+            sleep(RESTART_AFTER).await;
         }
     }
 
@@ -144,7 +144,7 @@ impl JoinService {
             };
             if !told {
                 let what = format!("new machines cannot join through this manager: {failed}");
-                self.reporter.tell(Level::Warn, "tickets", None, what);
+                self.reporter.emit(Level::Warn, "tickets", None, what);
                 told = true;
             }
             sleep(LISTEN_EVERY).await;
@@ -154,7 +154,7 @@ impl JoinService {
 
 /// Queue for requests, which are answered one after another.
 pub(crate) struct JoinQueue {
-    pub(crate) asked: mpsc::Sender<Asked>,
+    pub(crate) asked: mpsc::Sender<QueuedRequest>,
     pub(crate) refusals: Arc<Refusals>,
 }
 
@@ -164,14 +164,14 @@ impl JoinHandler for JoinQueue {
         let (answer, answered) = oneshot::channel();
         let busy =
             || Answer::Refused { code: "busy".to_owned(), message: "the manager is busy".to_owned(), passes: true };
-        if self.asked.try_send(Asked { request, from, answer }).is_err() {
+        if self.asked.try_send(QueuedRequest { request, from, answer }).is_err() {
             return busy();
         }
         answered.await.unwrap_or_else(|_| busy())
     }
 
     fn rejected(&self, from: IpAddr, why: Rejected) {
-        self.refusals.tell(None, from, why.code(), &why.to_string());
+        self.refusals.emit(None, from, why.code(), &why.to_string());
     }
 
     fn program(&self, sha256: &str) -> Option<PathBuf> {
@@ -188,11 +188,11 @@ pub(crate) struct EventReporter {
 }
 
 impl EventReporter {
-    fn tell(&self, level: Level, kind: &str, address: Option<&Address>, what: String) {
-        self.tell_code(level, kind, address, what, None);
+    fn emit(&self, level: Level, kind: &str, address: Option<&Address>, what: String) {
+        self.report_with_code(level, kind, address, what, None);
     }
 
-    fn tell_code(&self, level: Level, kind: &str, address: Option<&Address>, what: String, code: Option<&str>) {
+    fn report_with_code(&self, level: Level, kind: &str, address: Option<&Address>, what: String, code: Option<&str>) {
         let mut report = report(level, kind, what);
         report.address = address.cloned();
         let mut record = EventRecord::new(self.clock.now().wall_ms, Some(self.member.clone()), report);

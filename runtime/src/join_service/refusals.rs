@@ -10,10 +10,10 @@ use super::EventReporter;
 use crate::codes;
 
 /// Interval after which the same refusal is logged again.
-const TELL_AGAIN_MS: u64 = 60_000;
+const LOG_INTERVAL_MS: u64 = 60_000;
 
 /// Maximum number of different refusals during this interval. More are not logged.
-const MAX_TOLD: usize = 256;
+const MAX_LOGGED: usize = 256;
 
 /// IP address, member and reason.
 type Refusal = (IpAddr, Option<Address>, String);
@@ -30,18 +30,18 @@ impl Refusals {
     }
 
     /// Logs the refusal of a request from `from`. `address` is the member if the request had a valid ticket.
-    pub(crate) fn tell(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
+    pub(crate) fn emit(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
         let now_ms = self.reporter.clock.now().boot_ms;
         {
             let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-            told.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < TELL_AGAIN_MS);
+            told.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < LOG_INTERVAL_MS);
             let key = (from, address.cloned(), code.to_owned());
-            if told.contains_key(&key) || told.len() >= MAX_TOLD {
+            if told.contains_key(&key) || told.len() >= MAX_LOGGED {
                 return;
             }
             told.insert(key, now_ms);
         }
         let what = format!("refused the join request from {from}: {why} ({code})");
-        self.reporter.tell_code(Level::Warn, "ticket-refused", address, what, Some(codes::TICKET_REFUSED));
+        self.reporter.report_with_code(Level::Warn, "ticket-refused", address, what, Some(codes::TICKET_REFUSED));
     }
 }

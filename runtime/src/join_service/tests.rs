@@ -8,11 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use kit_graph::{Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Script, Value};
 use kit_model::{
-    Admission, Attachment, Availability, BootDocument, BootFinding, Call, Claim, ClusterClaim, ClusterState,
-    ClusterUid, CommitResult, Generation, Inventory, LeaderDetector, Leadership, Machine, MachineState, Node,
-    NodeState, Nonce, Now, Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, SpecStore,
-    StateVersion, StoreError, SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId,
-    VolumeState,
+    Admission, Attachment, Availability, BootDocument, BootReport, Call, Claim, ClusterClaim, ClusterState, ClusterUid,
+    CommitResult, Generation, Inventory, LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce,
+    Now, Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, SpecStore, StateVersion, StoreError,
+    SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId, VolumeState,
 };
 use tokio::task::JoinHandle;
 
@@ -161,7 +160,7 @@ impl Host for World {
         None
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         Vec::new()
     }
 }
@@ -265,7 +264,7 @@ struct TestService {
     world: Arc<World>,
     at: SocketAddr,
     pin: SwarmPin,
-    findings: Findings,
+    findings: BootReports,
     running: Vec<JoinHandle<()>>,
     _directory: tempfile::TempDir,
 }
@@ -331,7 +330,7 @@ impl TestService {
         let spec = crate::operator::Revision::of(&graph).unwrap().spec;
         let refusals = Arc::new(Refusals::of(Arc::clone(&reporter)));
         let tokens = Arc::clone(&world) as _;
-        let findings = Findings::default();
+        let findings = BootReports::default();
         let join_worker = JoinWorker::new(
             ip(101),
             context,
@@ -570,17 +569,17 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
 #[tokio::test]
 async fn boot_report_is_stored_and_changes_nothing() {
     let service = TestService::begin().await;
-    let lost = BootFinding::NewNode(kit_model::NewNodeReason::RaftLost);
-    let refused = BootFinding::Refused(format!("the disk \u{1b}[2Jvol1 {}", "x".repeat(2000)));
+    let lost = BootReport::NewNode(kit_model::NewNodeReason::RaftLost);
+    let refused = BootReport::Refused(format!("the disk \u{1b}[2Jvol1 {}", "x".repeat(2000)));
     let journal = service.cluster_state().await;
     // A ticket proves the identity of the machine even after it has expired.
     service.world.wall_ms.store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
-    let report = |found: &BootFinding| request("managers.m2", M2, 1).reporting(found.clone());
+    let report = |found: &BootReport| request("managers.m2", M2, 1).reporting(found.clone());
     assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored);
     assert_eq!(service.findings.all(), [("managers.m2".into(), lost.clone())]);
     assert_eq!(service.ask(102, &report(&lost)).await, Answer::Stored);
     assert_eq!(service.ask(102, &report(&refused)).await, Answer::Stored);
-    let [(_, BootFinding::Refused(why))] = &service.findings.all()[..] else { panic!("{:?}", service.findings) };
+    let [(_, BootReport::Refused(why))] = &service.findings.all()[..] else { panic!("{:?}", service.findings) };
     assert!(why.starts_with("the disk  [2Jvol1 xx") && why.len() == 500, "{why}");
     let told: Vec<String> = {
         let events = service.world.events.lock().unwrap();
@@ -614,7 +613,7 @@ async fn boot_report_is_stored_and_changes_nothing() {
 #[tokio::test]
 async fn only_the_current_machine_may_report() {
     let service = TestService::begin().await;
-    let lost = BootFinding::NewNode(kit_model::NewNodeReason::RaftLost);
+    let lost = BootReport::NewNode(kit_model::NewNodeReason::RaftLost);
     let report = |made: u64| request_of(made, "managers.m2", ("managers.m2", made), 1).reporting(lost.clone());
     let listed = || service.world.listed.load(Ordering::SeqCst);
     // A request without a valid ticket does not read the cluster state.
@@ -652,7 +651,7 @@ async fn only_the_current_machine_may_report() {
 #[tokio::test]
 async fn rebalance_report_needs_the_listed_address() {
     let service = TestService::begin().await;
-    let report = |of| request("workers.1", ("workers.1", 4), 1).reporting(BootFinding::Rebalance(Generation(of)));
+    let report = |of| request("workers.1", ("workers.1", 4), 1).reporting(BootReport::Rebalance(Generation(of)));
     for (from, generation) in [(8, 4), (7, 5)] {
         assert_eq!(service.refused(from, &report(generation)).await, ("other-address".to_owned(), false));
     }

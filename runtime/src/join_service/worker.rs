@@ -8,19 +8,18 @@ use std::time::Duration;
 
 use kit_graph::{Graph, Secrets};
 use kit_model::{
-    Address, BootFinding, ClusterState, CommitResult, Generation, Inventory, Leadership, Level, NodeRole, Policy,
+    Address, BootReport, ClusterState, CommitResult, Generation, Inventory, Leadership, Level, NodeRole, Policy,
     RevisionId, ServiceOrders, ServiceReport, Spec, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
-    JoinDenied, JoinPurpose as Wants, JoinRequest as Asking, TicketRejected as NotRedeemed, identify_nodes, membership,
-    precheck as worth_a_look, redeem, service_reports, tokens_rotated as tokens_changed,
-    tokens_to_rotate as tokens_to_change,
+    JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
+    service_reports, tokens_rotated, tokens_to_rotate,
 };
 use kit_swarm::failpoints::{Point, pass};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::findings::Findings;
+use super::boot_reports::BootReports;
 use super::refusals::Refusals;
 use super::{EventReporter, Tokens};
 use crate::controller::Context;
@@ -43,26 +42,26 @@ const MAX_FINDING_LETTERS: usize = 500;
 const MAX_SPECS: usize = 4;
 
 /// A request with its sender.
-pub(crate) struct Asked {
+pub(crate) struct QueuedRequest {
     pub(crate) request: Request,
     pub(crate) from: IpAddr,
     pub(crate) answer: oneshot::Sender<Answer>,
 }
 
 /// Result of a request.
-enum Found {
+enum RequestResult {
     /// The machine may join, once the cluster state is written.
     Redeemed(NodeRole),
     /// The machine gets the secrets that its `setup` reads: their names and known fingerprints.
     Secrets(BTreeMap<String, Option<String>>),
-    Refused(NotRedeemed),
+    Refused(TicketRejected),
     /// Temporary error.
     Failed(String),
 }
 
 /// Observations that the reports of one batch share. Each is made once, when it is needed.
 #[derive(Default)]
-struct Round {
+struct BatchContext {
     cluster_state: Option<Result<Versioned<ClusterState>, String>>,
     seen: Option<Result<(Inventory, SwarmView), String>>,
     pin: Option<SwarmPin>,
@@ -78,7 +77,7 @@ pub(crate) struct JoinWorker {
     policy: Policy,
     reporter: Arc<EventReporter>,
     refusals: Arc<Refusals>,
-    findings: Findings,
+    boot_reports: BootReports,
     key: Option<TicketKey>,
 }
 
@@ -92,13 +91,13 @@ impl JoinWorker {
         policy: Policy,
         reporter: Arc<EventReporter>,
         refusals: Arc<Refusals>,
-        findings: Findings,
+        boot_reports: BootReports,
     ) -> Self {
-        Self { own, context, tokens, spec, specs: Vec::new(), policy, reporter, refusals, findings, key: None }
+        Self { own, context, tokens, spec, specs: Vec::new(), policy, reporter, refusals, boot_reports, key: None }
     }
 
     /// Runs until the queue is closed.
-    pub(crate) async fn work(mut self, mut asking: mpsc::Receiver<Asked>) {
+    pub(crate) async fn work(mut self, mut join_request: mpsc::Receiver<QueuedRequest>) {
         let mut tokens_at = Instant::now() + TOKENS_EVERY;
         let mut trouble = None;
         loop {
@@ -108,18 +107,18 @@ impl JoinWorker {
                 let failed = self.change_tokens().await.err();
                 if let Some(why) = failed.as_ref().filter(|why| trouble.as_ref() != Some(*why)) {
                     let what = format!("cannot rotate the Swarm's join tokens yet: {why}");
-                    self.reporter.tell(Level::Warn, "tokens", None, what);
+                    self.reporter.emit(Level::Warn, "tokens", None, what);
                 }
                 trouble = failed;
                 tokens_at = Instant::now() + TOKENS_EVERY;
             }
-            match timeout_at(tokens_at, asking.recv()).await {
+            match timeout_at(tokens_at, join_request.recv()).await {
                 Ok(Some(first)) => {
                     let mut waiting = vec![first];
-                    while let Ok(next) = asking.try_recv() {
+                    while let Ok(next) = join_request.try_recv() {
                         waiting.push(next);
                     }
-                    self.round(waiting).await;
+                    self.answer_batch(waiting).await;
                     sleep(ROUND_EVERY).await;
                 }
                 Ok(None) => return,
@@ -129,37 +128,37 @@ impl JoinWorker {
     }
 
     /// Answers a batch of requests.
-    async fn round(&mut self, waiting: Vec<Asked>) {
+    async fn answer_batch(&mut self, waiting: Vec<QueuedRequest>) {
         let not_here = match self.context.detector.observe().await {
             Leadership::Leader => None,
             Leadership::Follower(leader) => Some(leader.and_then(|leader| self.spec.members.get(&leader)?.ip)),
             Leadership::NoLeader(_) | Leadership::Unknown(_) => Some(None),
         };
         if let Some(leader) = not_here {
-            for asked in waiting {
-                let _ = asked.answer.send(Answer::NotLeader { leader });
+            for queued in waiting {
+                let _ = queued.answer.send(Answer::NotLeader { leader });
             }
             return;
         }
-        let (telling, waiting): (Vec<Asked>, Vec<Asked>) =
-            waiting.into_iter().partition(|asked| asked.request.found.is_some());
+        let (reports, waiting): (Vec<QueuedRequest>, Vec<QueuedRequest>) =
+            waiting.into_iter().partition(|queued| queued.request.found.is_some());
         // Join requests first.
         self.let_in(waiting).await;
-        self.hear(telling).await;
+        self.handle_reports(reports).await;
     }
 
-    async fn let_in(&mut self, waiting: Vec<Asked>) {
+    async fn let_in(&mut self, waiting: Vec<QueuedRequest>) {
         if waiting.is_empty() {
             return;
         }
         let found = match self.found(&waiting).await {
             Ok(found) => found,
-            Err(why) => waiting.iter().map(|_| Found::Failed(why.clone())).collect(),
+            Err(why) => waiting.iter().map(|_| RequestResult::Failed(why.clone())).collect(),
         };
-        for (asked, found) in waiting.into_iter().zip(found) {
-            let answer = self.answer(&asked, found).await;
+        for (queued, found) in waiting.into_iter().zip(found) {
+            let answer = self.answer(&queued, found).await;
             // If the machine is gone, it asks again and gets the same answer.
-            let _ = asked.answer.send(answer);
+            let _ = queued.answer.send(answer);
         }
     }
 
@@ -172,54 +171,54 @@ impl JoinWorker {
     }
 
     /// Handles the reports of machines that did not start Docker.
-    async fn hear(&mut self, telling: Vec<Asked>) {
-        let mut round = Round::default();
-        for asked in telling {
-            let answer = match self.heard(&asked, &mut round).await {
+    async fn handle_reports(&mut self, reports: Vec<QueuedRequest>) {
+        let mut context = BatchContext::default();
+        for queued in reports {
+            let answer = match self.handle_report(&queued, &mut context).await {
                 Ok(answer) => answer,
                 Err(message) => Answer::Refused { code: "not-known".to_owned(), message, passes: true },
             };
-            let _ = asked.answer.send(answer);
+            let _ = queued.answer.send(answer);
         }
     }
 
     /// Handles the report of one machine. Its ticket proves its identity, even if it is old. The report is only stored: a person must approve what
     /// follows from it.
-    async fn heard(&mut self, asked: &Asked, round: &mut Round) -> Result<Answer, String> {
+    async fn handle_report(&mut self, queued: &QueuedRequest, context: &mut BatchContext) -> Result<Answer, String> {
         let key = self.key().await?;
-        let asking = asking_of(asked, &key);
-        if let Some(why) = self.not_heard(&asking, asked, round).await? {
-            let proven = Some(&asking.address).filter(|_| why != NotRedeemed::WrongTicket);
-            self.refusals.tell(proven, asked.from, why.code(), &why.to_string());
+        let join_request = join_request_of(queued, &key);
+        if let Some(why) = self.report_refusal(&join_request, queued, context).await? {
+            let proven = Some(&join_request.address).filter(|_| why != TicketRejected::WrongTicket);
+            self.refusals.emit(proven, queued.from, why.code(), &why.to_string());
             return Ok(Answer::Refused { code: why.code().to_owned(), message: why.to_string(), passes: false });
         }
-        let Some(found) = asked.request.found.clone().map(presentable) else { return Ok(Answer::Stored) };
+        let Some(found) = queued.request.found.clone().map(presentable) else { return Ok(Answer::Stored) };
         let what = match &found {
-            BootFinding::CanRejoin => "machine boots normally".to_owned(),
-            BootFinding::NewNode(reason) => format!("machine does not start Docker: {reason}"),
-            BootFinding::Refused(why) => format!("machine does not start Docker: {why}"),
-            BootFinding::DockerFails(why) => format!("Docker fails at every start: {why}"),
-            BootFinding::Service(ServiceReport { failure: Some(why), .. }) => format!("service is not healthy: {why}"),
-            BootFinding::Service(_) => "service is healthy".to_owned(),
-            BootFinding::Rebalance(_) => "the provider recommends replacing this spot instance".to_owned(),
+            BootReport::CanRejoin => "machine boots normally".to_owned(),
+            BootReport::NewNode(reason) => format!("machine does not start Docker: {reason}"),
+            BootReport::Refused(why) => format!("machine does not start Docker: {why}"),
+            BootReport::DockerFails(why) => format!("Docker fails at every start: {why}"),
+            BootReport::Service(ServiceReport { failure: Some(why), .. }) => format!("service is not healthy: {why}"),
+            BootReport::Service(_) => "service is healthy".to_owned(),
+            BootReport::Rebalance(_) => "the provider recommends replacing this spot instance".to_owned(),
         };
-        let is_service = matches!(found, BootFinding::Service(_));
-        if self.findings.hear(&asking.address, asking.generation, found) {
+        let is_service = matches!(found, BootReport::Service(_));
+        if self.boot_reports.record(&join_request.address, join_request.generation, found) {
             let (level, kind) = if is_service { (Level::Info, "service") } else { (Level::Warn, "boot-finding") };
-            self.reporter.tell(level, kind, Some(&asking.address), what);
+            self.reporter.emit(level, kind, Some(&join_request.address), what);
         }
-        if is_service { self.service_orders(&asking.address, round).await } else { Ok(Answer::Stored) }
+        if is_service { self.service_orders(&join_request.address, context).await } else { Ok(Answer::Stored) }
     }
 
     /// Returns the orders for the machine of a stateful service.
-    async fn service_orders(&mut self, address: &Address, round: &mut Round) -> Result<Answer, String> {
-        if round.pin.is_none() {
-            round.pin = Some(self.tokens.pin().await?);
+    async fn service_orders(&mut self, address: &Address, context: &mut BatchContext) -> Result<Answer, String> {
+        if context.pin.is_none() {
+            context.pin = Some(self.tokens.pin().await?);
         }
-        let (Some(Ok(cluster_state)), Some(pin)) = (&round.cluster_state, round.pin.clone()) else {
+        let (Some(Ok(cluster_state)), Some(pin)) = (&context.cluster_state, context.pin.clone()) else {
             return Err("cannot read the cluster state".to_owned());
         };
-        let services = service_reports(&self.findings.all());
+        let services = service_reports(&self.boot_reports.all());
         let membership = membership(&cluster_state.value, &self.spec, &services, address);
         // While an update is stopped, machines are created from the last good revision.
         let is_stopped = |stopped: &StoppedUpdate| stopped.revision == cluster_state.value.revision;
@@ -237,76 +236,80 @@ impl JoinWorker {
     }
 
     /// Returns the reason if a report is refused. A request without a valid ticket is refused before any observation.
-    async fn not_heard(
+    async fn report_refusal(
         &mut self,
-        asking: &Asking,
-        asked: &Asked,
-        round: &mut Round,
-    ) -> Result<Option<NotRedeemed>, String> {
-        if !asking.ticket_is_good {
-            return Ok(Some(NotRedeemed::WrongTicket));
+        join_request: &JoinRequest,
+        queued: &QueuedRequest,
+        context: &mut BatchContext,
+    ) -> Result<Option<TicketRejected>, String> {
+        if !join_request.has_valid_ticket {
+            return Ok(Some(TicketRejected::WrongTicket));
         }
-        if round.cluster_state.is_none() {
+        if context.cluster_state.is_none() {
             let cluster_state = self.cluster_state().await;
-            round.cluster_state = Some(cluster_state.and_then(|cluster_state| {
+            context.cluster_state = Some(cluster_state.and_then(|cluster_state| {
                 cluster_state.ok_or_else(|| "the cluster state does not exist yet".to_owned())
             }));
         }
-        let Some(cluster_state) = &round.cluster_state else { return Err("cannot read the cluster state".to_owned()) };
+        let Some(cluster_state) = &context.cluster_state else {
+            return Err("cannot read the cluster state".to_owned());
+        };
         let cluster_state = &cluster_state.as_ref().map_err(Clone::clone)?.value;
-        if asking.uid != cluster_state.uid {
-            return Ok(Some(NotRedeemed::WrongTicket));
+        if join_request.uid != cluster_state.uid {
+            return Ok(Some(TicketRejected::WrongTicket));
         }
         if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
-        let member = self.spec.members.get(&asking.address).and_then(|member| member.ip);
+        let member = self.spec.members.get(&join_request.address).and_then(|member| member.ip);
         // A member that leaves its service still reports.
         let leaving = || {
-            let members = cluster_state.services.get(asking.address.group())?;
-            Some(members.get(asking.address.within_group()?)?.ip)
+            let members = cluster_state.services.get(join_request.address.group())?;
+            Some(members.get(join_request.address.within_group()?)?.ip)
         };
         // A spot instance has no fixed address: the provider's listing has it.
-        let is_spot = asked.request.found == Some(BootFinding::Rebalance(asking.generation));
-        if !is_spot && member.or_else(leaving) != Some(asked.from) {
-            return Ok(Some(NotRedeemed::OtherAddress));
+        let is_spot = queued.request.found == Some(BootReport::Rebalance(join_request.generation));
+        if !is_spot && member.or_else(leaving) != Some(queued.from) {
+            return Ok(Some(TicketRejected::OtherAddress));
         }
-        if let Some(BootFinding::Service(report)) = &asked.request.found {
+        if let Some(BootReport::Service(report)) = &queued.request.found {
             // No listing for these frequent reports. The planner compares the generation with that of the machine.
-            let is_own = report.generation == asking.generation;
-            let has_service = self.spec.group_of(&asking.address).is_some_and(|group| group.service.is_some());
-            return Ok((!is_own || !has_service).then_some(NotRedeemed::NotLetIn(JoinDenied::NotIntended)));
+            let is_own = report.generation == join_request.generation;
+            let has_service = self.spec.group_of(&join_request.address).is_some_and(|group| group.service.is_some());
+            return Ok((!is_own || !has_service).then_some(TicketRejected::Denied(JoinDenied::NotIntended)));
         }
         // The ticket of a replaced machine is still valid, and the machine may boot once more.
         if !is_spot
-            && cluster_state.intent(&asking.address).is_some_and(|intent| intent.generation == asking.generation)
+            && cluster_state
+                .intent(&join_request.address)
+                .is_some_and(|intent| intent.generation == join_request.generation)
         {
             return Ok(None);
         }
-        if round.seen.is_none() {
-            round.seen = Some(self.observe(cluster_state).await);
+        if context.seen.is_none() {
+            context.seen = Some(self.observe(cluster_state).await);
         }
-        let Some(seen) = &round.seen else { return Err("cannot list the machines".to_owned()) };
+        let Some(seen) = &context.seen else { return Err("cannot list the machines".to_owned()) };
         let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
-        if is_spot && !inventory.machines_of(&asking.address).any(|machine| machine.ip == Some(asked.from)) {
-            return Ok(Some(NotRedeemed::OtherAddress));
+        if is_spot && !inventory.machines_of(&join_request.address).any(|machine| machine.ip == Some(queued.from)) {
+            return Ok(Some(TicketRejected::OtherAddress));
         }
-        Ok(match (is_listed(inventory, &asking.address, asking.generation), inventory.complete) {
+        Ok(match (is_listed(inventory, &join_request.address, join_request.generation), inventory.complete) {
             (true, _) => None,
-            (false, true) => Some(NotRedeemed::NoMachine),
-            (false, false) => Some(NotRedeemed::PartialListing),
+            (false, true) => Some(TicketRejected::NoMachine),
+            (false, false) => Some(TicketRejected::PartialListing),
         })
     }
 
     /// Decides about join requests, and writes the cluster state before it returns.
-    async fn found(&mut self, waiting: &[Asked]) -> Result<Vec<Found>, String> {
+    async fn found(&mut self, waiting: &[QueuedRequest]) -> Result<Vec<RequestResult>, String> {
         let key = self.key().await?;
-        let asking: Vec<Asking> = waiting.iter().map(|asked| asking_of(asked, &key)).collect();
+        let join_request: Vec<JoinRequest> = waiting.iter().map(|queued| join_request_of(queued, &key)).collect();
         for _ in 0..MAX_WRITES {
             let Some(Versioned { version, value: before }) = self.cluster_state().await? else {
                 return Err("the cluster state does not exist yet".to_owned());
             };
-            let (found, after) = self.judged(&before, &asking).await?;
+            let (found, after) = self.judged(&before, &join_request).await?;
             if after == before {
                 return Ok(found);
             }
@@ -329,32 +332,32 @@ impl JoinWorker {
     async fn judged(
         &mut self,
         cluster_state: &ClusterState,
-        asking: &[Asking],
-    ) -> Result<(Vec<Found>, ClusterState), String> {
+        join_request: &[JoinRequest],
+    ) -> Result<(Vec<RequestResult>, ClusterState), String> {
         // The committed revision has the managers. If it cannot be read, the last known one is used.
         if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
         let mut after = cluster_state.clone();
-        let mut found = Vec::with_capacity(asking.len());
+        let mut found = Vec::with_capacity(join_request.len());
         let mut seen: Option<(Inventory, SwarmView)> = None;
-        for one in asking {
+        for one in join_request {
             let now = self.context.clock.now();
-            let intent = match worth_a_look(&after, one, &self.policy, now) {
+            let intent = match precheck(&after, one, &self.policy, now) {
                 Ok(()) => after.intent(&one.address).map(|intent| intent.revision.clone()),
                 Err(why) => {
-                    found.push(Found::Refused(why));
+                    found.push(RequestResult::Refused(why));
                     continue;
                 }
             };
             let Some(revision) = intent else {
-                found.push(Found::Failed("the cluster state changed".to_owned()));
+                found.push(RequestResult::Failed("the cluster state changed".to_owned()));
                 continue;
             };
             let spec = match self.spec_of(&revision).await {
                 Ok(spec) => spec,
                 Err(why) => {
-                    found.push(Found::Failed(why));
+                    found.push(RequestResult::Failed(why));
                     continue;
                 }
             };
@@ -370,40 +373,40 @@ impl JoinWorker {
                     if let Some(journal) = redeemed.journal {
                         after = *journal;
                     }
-                    found.push(match one.wants {
-                        Wants::ToJoin => Found::Redeemed(redeemed.role),
-                        Wants::Secrets => Found::Secrets(fingerprints_of(&spec, &one.address)),
+                    found.push(match one.purpose {
+                        JoinPurpose::ToJoin => RequestResult::Redeemed(redeemed.role),
+                        JoinPurpose::Secrets => RequestResult::Secrets(fingerprints_of(&spec, &one.address)),
                     });
                 }
-                Err(why) => found.push(Found::Refused(why)),
+                Err(why) => found.push(RequestResult::Refused(why)),
             }
         }
         Ok((found, after))
     }
 
-    async fn answer(&self, asked: &Asked, found: Found) -> Answer {
+    async fn answer(&self, queued: &QueuedRequest, found: RequestResult) -> Answer {
         let failed = |message: String| Answer::Refused { code: "not-known".to_owned(), message, passes: true };
-        let address = &asked.request.address;
+        let address = &queued.request.address;
         let role = match found {
-            Found::Redeemed(role) => role,
-            Found::Secrets(fingerprints) => {
+            RequestResult::Redeemed(role) => role,
+            RequestResult::Secrets(fingerprints) => {
                 return match self.secrets(&fingerprints).await {
                     Ok(secrets) => {
                         let names = fingerprints.into_keys().collect::<Vec<_>>().join(", ");
-                        let told = format!("machine at {} got the secrets of its setup script: {names}", asked.from);
-                        self.reporter.tell(Level::Info, "secrets", Some(address), told);
+                        let told = format!("machine at {} got the secrets of its setup script: {names}", queued.from);
+                        self.reporter.emit(Level::Info, "secrets", Some(address), told);
                         Answer::Secrets(secrets)
                     }
                     Err(why) => failed(why),
                 };
             }
-            Found::Refused(why) => {
+            RequestResult::Refused(why) => {
                 // Without a valid ticket, the member in the request is not logged.
-                let proven = Some(address).filter(|_| why != NotRedeemed::WrongTicket);
-                self.refusals.tell(proven, asked.from, why.code(), &why.to_string());
+                let proven = Some(address).filter(|_| why != TicketRejected::WrongTicket);
+                self.refusals.emit(proven, queued.from, why.code(), &why.to_string());
                 return Answer::Refused { code: why.code().to_owned(), message: why.to_string(), passes: why.passes() };
             }
-            Found::Failed(why) => return failed(why),
+            RequestResult::Failed(why) => return failed(why),
         };
         match self.tokens.token(role).await {
             Ok(token) => {
@@ -411,13 +414,13 @@ impl JoinWorker {
                     NodeRole::Manager => "a manager",
                     NodeRole::Worker => "a worker",
                 };
-                let told = format!("machine at {} used its join ticket, and joins the Swarm as {what}", asked.from);
-                self.reporter.tell(Level::Info, "let-in", Some(address), told);
-                self.findings.forget(address);
+                let told = format!("machine at {} used its join ticket, and joins the Swarm as {what}", queued.from);
+                self.reporter.emit(Level::Info, "let-in", Some(address), told);
+                self.boot_reports.forget(address);
                 // Docker only tries the first address, so it must be that of the leader.
                 let others = self.spec.manager_ips().into_iter().filter(|ip| *ip != self.own);
                 let managers = std::iter::once(self.own).chain(others).collect();
-                Answer::Granted(JoinGrant { token, managers, ip: asked.from })
+                Answer::Granted(JoinGrant { token, managers, ip: queued.from })
             }
             Err(why) => failed(why),
         }
@@ -450,16 +453,16 @@ impl JoinWorker {
             return Ok(());
         }
         let (_, nodes) = self.observe(&cluster_state).await?;
-        let roles = tokens_to_change(&cluster_state, &nodes, &self.policy, self.context.clock.now());
+        let roles = tokens_to_rotate(&cluster_state, &nodes, &self.policy, self.context.clock.now());
         if roles.is_empty() {
             return Ok(());
         }
         self.tokens.change(&roles).await?;
         pass(Point::TokensChanged, &names_of(&roles));
-        match self.context.store.update_state(version, &tokens_changed(&cluster_state, &roles)).await {
+        match self.context.store.update_state(version, &tokens_rotated(&cluster_state, &roles)).await {
             CommitResult::Committed(_) => {
                 let what = format!("rotated the Swarm's join tokens for {}", names_of(&roles));
-                self.reporter.tell(Level::Info, "tokens", None, what);
+                self.reporter.emit(Level::Info, "tokens", None, what);
             }
             // They are rotated again, which does no harm.
             CommitResult::Stale | CommitResult::Unknown(_) => {}
@@ -480,7 +483,7 @@ impl JoinWorker {
         let inventory = inventory.map_err(|error| error.to_string())?;
         if inventory.complete {
             // Reports of machines that were replaced are deleted.
-            self.findings.keep(|address, generation| {
+            self.boot_reports.keep(|address, generation| {
                 let intended = cluster_state.intent(address).is_some_and(|intent| intent.generation == generation);
                 intended || is_listed(&inventory, address, generation)
             });
@@ -504,13 +507,13 @@ impl JoinWorker {
     }
 }
 
-fn asking_of(asked: &Asked, key: &TicketKey) -> Asking {
-    let request = &asked.request;
+fn join_request_of(queued: &QueuedRequest, key: &TicketKey) -> JoinRequest {
+    let request = &queued.request;
     let (uid, address, generation): (_, Address, _) =
         (request.uid.clone(), request.address.clone(), request.generation);
-    let ticket_is_good = request.ticket.is_of(key, &uid, &address, generation);
-    let wants = if request.secrets { Wants::Secrets } else { Wants::ToJoin };
-    Asking { uid, address, generation, ticket_is_good, nonce: request.nonce.hash(), from: asked.from, wants }
+    let has_valid_ticket = request.ticket.is_of(key, &uid, &address, generation);
+    let purpose = if request.secrets { JoinPurpose::Secrets } else { JoinPurpose::ToJoin };
+    JoinRequest { uid, address, generation, has_valid_ticket, nonce: request.nonce.hash(), from: queued.from, purpose }
 }
 
 /// Returns the secrets that the `setup` of the machine of `address` reads, with their fingerprints.
@@ -527,18 +530,18 @@ fn is_listed(inventory: &Inventory, address: &Address, generation: Generation) -
 }
 
 /// Shortens a machine's error message, and removes control characters. It is untrusted, and shown on terminals.
-fn presentable(found: BootFinding) -> BootFinding {
+fn presentable(found: BootReport) -> BootReport {
     let plain = |text: String| {
         let letters = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
         letters.take(MAX_FINDING_LETTERS).collect()
     };
     match found {
-        BootFinding::Refused(why) => BootFinding::Refused(plain(why)),
-        BootFinding::DockerFails(why) => BootFinding::DockerFails(plain(why)),
-        BootFinding::Service(report) => {
-            BootFinding::Service(ServiceReport { failure: report.failure.map(plain), ..report })
+        BootReport::Refused(why) => BootReport::Refused(plain(why)),
+        BootReport::DockerFails(why) => BootReport::DockerFails(plain(why)),
+        BootReport::Service(report) => {
+            BootReport::Service(ServiceReport { failure: report.failure.map(plain), ..report })
         }
-        BootFinding::CanRejoin | BootFinding::NewNode(_) | BootFinding::Rebalance(_) => found,
+        BootReport::CanRejoin | BootReport::NewNode(_) | BootReport::Rebalance(_) => found,
     }
 }
 

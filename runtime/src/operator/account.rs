@@ -38,25 +38,31 @@ impl Operator {
         time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        if self.is_told_whole(revision).await.is_err() {
-            self.follow_what_is_told(&self.backend.beginning(revision)?.spec, time_limit, progress).await?;
-            self.is_told_whole(revision).await?;
+        if self.check_managers_have_revision(revision).await.is_err() {
+            self.follow_through_provider(&self.backend.initial_revision(revision)?.spec, time_limit, progress).await?;
+            self.check_managers_have_revision(revision).await?;
         }
-        self.follow_what_is_told(&revision.spec, time_limit, progress).await
+        self.follow_through_provider(&revision.spec, time_limit, progress).await
     }
 
     /// Checks that the managers know all of `revision`, as far as the provider shows that.
     ///
     /// # Errors
     /// If the first manager only got a part of it, and another group has no machine yet: then the rest was not committed.
-    pub async fn is_told_whole(&self, revision: &Revision) -> Result<(), OperatorError> {
-        if self.backend.beginning(revision).is_ok_and(|beginning| beginning.spec.revision == revision.spec.revision) {
+    pub async fn check_managers_have_revision(&self, revision: &Revision) -> Result<(), OperatorError> {
+        if self
+            .backend
+            .initial_revision(revision)
+            .is_ok_and(|initial_revision| initial_revision.spec.revision == revision.spec.revision)
+        {
             return Ok(());
         }
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
         let inventory = self.list(&cluster_claim.uid, Some(&revision.spec)).await?;
-        let mut asked = revision.spec.groups.values().filter(|group| group.count > 0);
-        if asked.all(|group| inventory.machines.iter().any(|machine| machine.ownership.address.group() == group.name)) {
+        let mut call_provider = revision.spec.groups.values().filter(|group| group.count > 0);
+        if call_provider
+            .all(|group| inventory.machines.iter().any(|machine| machine.ownership.address.group() == group.name))
+        {
             return Ok(());
         }
         let why = format!(
@@ -67,7 +73,7 @@ impl Operator {
             .with_help("to create the other groups, add `--via ssh://USER@MANAGER` to the same command"))
     }
 
-    async fn follow_what_is_told(
+    async fn follow_through_provider(
         &self,
         spec: &Spec,
         time_limit: Duration,

@@ -29,7 +29,7 @@ use crate::request_log::logged;
 
 /// Result of the creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Begun {
+pub struct Bootstrapped {
     /// The cluster's ID.
     pub uid: ClusterUid,
     /// True if the Swarm was already initialized before.
@@ -49,7 +49,7 @@ impl Operator {
         let uid = random_uid().map_err(|error| {
             OperatorError::new(codes::STATE_UNREADABLE, format!("cannot read a random ID from the kernel: {error}"))
         })?;
-        self.asked(self.backend.provider().claim_cluster(self.backend.cluster(), uid)).await
+        self.call_provider(self.backend.provider().claim_cluster(self.backend.cluster(), uid)).await
     }
 
     /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted and repeated, also by several operators at once.
@@ -61,8 +61,8 @@ impl Operator {
         revision: &Revision,
         timeout: Duration,
         progress: &dyn Progress,
-    ) -> Result<Begun, OperatorError> {
-        let revision = &self.backend.beginning(revision)?;
+    ) -> Result<Bootstrapped, OperatorError> {
+        let revision = &self.backend.initial_revision(revision)?;
         self.backend.prepare(revision, progress).await?;
         self.prepare_hosts(&revision.spec, progress).await?;
         let uid = self.claim().await?.uid;
@@ -80,11 +80,11 @@ impl Operator {
                         // The first manager usually deleted them already. After an error, they are deleted with the cluster.
                         let _ = self.backend.provider().forget_secrets(&uid).await;
                     }
-                    return Ok(Begun { uid, was_formed: first });
+                    return Ok(Bootstrapped { uid, was_formed: first });
                 }
                 Ok(inventory) => {
                     if let (false, Some(seed)) = (given, revision.spec.seed()) {
-                        self.backend.give_revision(&seed.address, revision).await?;
+                        self.backend.set_first_revision(&seed.address, revision).await?;
                         given = true;
                     }
                     let now = self.backend.clock_now();
@@ -100,7 +100,7 @@ impl Operator {
                         }
                     }
                     if plan.steps.is_empty() {
-                        waits_for = what_waits(&plan, &inventory).unwrap_or(waits_for);
+                        waits_for = first_condition(&plan, &inventory).unwrap_or(waits_for);
                     }
                     if !sends {
                         progress.waiting(done.min(total), total, &waits_for);
@@ -129,7 +129,7 @@ impl Operator {
 
     /// Returns the error of an operator that found no cluster to change, when another one created it first, as `revision`.
     #[must_use]
-    pub fn formed_meanwhile(&self, revision: &RevisionId) -> OperatorError {
+    pub fn formed_by_another(&self, revision: &RevisionId) -> OperatorError {
         let why = format!("another process created {} first, as revision {}", self.backend.cluster(), revision.short());
         OperatorError::new(codes::BASE_MOVED, why)
             .with_help("run the same command again: it shows the changes and commits them")
@@ -151,8 +151,8 @@ impl Operator {
             return Err(step_refused(step, error));
         }
         *waits_for = format!("{}: {}", step.address, step.action.verb());
-        if let Some(trouble) = trouble(&outcome) {
-            waits_for.push_str(&format!(": {trouble}"));
+        if let Some(describe_failure) = describe_failure(&outcome) {
+            waits_for.push_str(&format!(": {describe_failure}"));
             sleep(self.backend.poll_interval()).await;
         }
         Ok(true)
@@ -160,7 +160,7 @@ impl Operator {
 }
 
 /// Returns the first condition of a plan without steps.
-fn what_waits(plan: &Plan, inventory: &Inventory) -> Option<String> {
+fn first_condition(plan: &Plan, inventory: &Inventory) -> Option<String> {
     plan.blocked.first().map(|blocked| match &blocked.address {
         Some(address) => format!("{address}: {}", boot_failure(inventory, address).as_ref().unwrap_or(&blocked.reason)),
         None => blocked.reason.to_string(),
@@ -223,15 +223,15 @@ impl Operator {
         let outcome = logged(&call, send).await;
         pass(Point::OperatorCallAnswered, call.action.verb());
         attempts.answered(&call, &outcome, self.backend.clock_now(), &policy);
-        if let Some(trouble) = trouble(&outcome) {
-            progress.step(&format!("{}: {}: {trouble}", step.address, step.action.verb()));
+        if let Some(describe_failure) = describe_failure(&outcome) {
+            progress.step(&format!("{}: {}: {describe_failure}", step.address, step.action.verb()));
         }
         Some(outcome)
     }
 }
 
 /// Returns an error if a step can never succeed.
-pub(super) fn refused_for_good(step: &Step, outcome: Option<&Outcome>) -> Result<(), OperatorError> {
+pub(super) fn check_not_fatal(step: &Step, outcome: Option<&Outcome>) -> Result<(), OperatorError> {
     match outcome {
         Some(Outcome::Refused(error)) if error.class == ErrorClass::Fatal => Err(step_refused(step, error)),
         _ => Ok(()),
@@ -245,7 +245,7 @@ pub(super) fn step_refused(step: &Step, error: &CallError) -> OperatorError {
 }
 
 /// Describes an outcome other than success.
-pub(crate) fn trouble(outcome: &Outcome) -> Option<String> {
+pub(crate) fn describe_failure(outcome: &Outcome) -> Option<String> {
     match outcome {
         Outcome::Done => None,
         Outcome::NotSent(why) => Some(format!("not sent: {why}")),
@@ -337,10 +337,10 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer, or the operator lacks the right.
     pub async fn renew_rights(&self, spec: &Spec) -> Result<Option<String>, OperatorError> {
-        if self.backend.goes_through().is_some() && !self.backend.looks_elsewhere() {
+        if self.backend.only_reachable_member().is_some() && !self.backend.has_remote_files() {
             return Ok(None);
         }
-        self.asked(self.backend.provider().renew_rights(spec)).await
+        self.call_provider(self.backend.provider().renew_rights(spec)).await
     }
 
     /// Returns the revision that a rollback restores.
@@ -444,7 +444,7 @@ impl Operator {
             Some(_) | None => "the first one is taken after the time in `every`",
         };
         let uid = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?.uid;
-        let snapshots = self.asked(self.backend.provider().snapshots(&uid, address)).await?;
+        let snapshots = self.call_provider(self.backend.provider().snapshots(&uid, address)).await?;
         if snapshots.is_empty() {
             return Err(OperatorError::new(codes::CHANGE_REFUSED, format!("{address} has no snapshots: {why}")));
         }

@@ -107,16 +107,16 @@ impl Operator {
     /// # Errors
     /// If none answers.
     pub async fn reach_for(&self, spec: Option<&Spec>) -> Result<super::Reached, OperatorError> {
-        let asked = match spec {
+        let call_provider = match spec {
             Some(spec) => candidates(Some(spec), None),
-            None if self.backend.goes_through().is_some() => Vec::new(),
+            None if self.backend.only_reachable_member().is_some() => Vec::new(),
             None => {
                 let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
                 let inventory = self.list(&cluster_claim.uid, None).await?;
                 self.candidates(&cluster_claim.uid, None, Some(&inventory)).await
             }
         };
-        match self.reach(&asked).await {
+        match self.reach(&call_provider).await {
             Ok(reached) => Ok(reached),
             // A destroyed cluster has no manager.
             Err(error) => Err(self.if_destroyed(spec).await.unwrap_or(error)),

@@ -19,7 +19,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(1800);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Number of complete listings that prove that no manager runs.
-const LOOKS_FOR_NOBODY: u32 = 2;
+const CONFIRMING_LISTINGS: u32 = 2;
 
 /// Result of a destruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub struct Destroyed {
 
 /// Plan of a destruction.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Destruction {
+pub struct DestroyPlan {
     /// Machines to terminate, with their members.
     pub machines: Vec<(Address, MachineId)>,
     /// Resources to delete.
@@ -56,11 +56,11 @@ impl Operator {
         &self,
         spec: &Spec,
         volumes: &BTreeSet<VolumeId>,
-    ) -> Result<Destruction, OperatorError> {
+    ) -> Result<DestroyPlan, OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
-        let inventory = self.list_whole(&cluster_claim.uid, spec).await?;
+        let inventory = self.list_complete(&cluster_claim.uid, spec).await?;
         are_ours(volumes, &inventory)?;
-        let mut planned = Destruction::default();
+        let mut planned = DestroyPlan::default();
         for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
             planned.machines.push((machine.ownership.address.clone(), machine.id.clone()));
         }
@@ -79,7 +79,7 @@ impl Operator {
     }
 
     /// Returns a complete listing. A resource that it lacks would stay without a cluster.
-    async fn list_whole(&self, uid: &ClusterUid, spec: &Spec) -> Result<Inventory, OperatorError> {
+    async fn list_complete(&self, uid: &ClusterUid, spec: &Spec) -> Result<Inventory, OperatorError> {
         let deadline = Instant::now() + self.time_limit();
         loop {
             let inventory = self.list(uid, Some(spec)).await?;
@@ -109,12 +109,12 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Destroyed, OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
-        are_ours(volumes, &self.list_whole(&cluster_claim.uid, spec).await?)?;
+        are_ours(volumes, &self.list_complete(&cluster_claim.uid, spec).await?)?;
         self.stop_healing(&cluster_claim.uid, spec, progress).await?;
         let mut attempts = RetryTracker::default();
         // A resource that is still in use is deleted again after a pause.
         let pause = Duration::from_millis(self.backend.policy().backoff_ms);
-        let mut asked: BTreeMap<Address, Instant> = BTreeMap::new();
+        let mut call_provider: BTreeMap<Address, Instant> = BTreeMap::new();
         let deadline = Instant::now() + TIME_LIMIT;
         let mut ended = BTreeSet::new();
         loop {
@@ -126,13 +126,13 @@ impl Operator {
                 }
             }
             for address in &left.resources {
-                if asked.get(address).is_some_and(|at| at.elapsed() < pause) {
+                if call_provider.get(address).is_some_and(|at| at.elapsed() < pause) {
                     continue;
                 }
-                asked.insert(address.clone(), Instant::now());
+                call_provider.insert(address.clone(), Instant::now());
                 progress.step(&format!("{address}: delete"));
                 if let Err(error) =
-                    self.asked(self.backend.provider().remove_resource(&cluster_claim.uid, address)).await
+                    self.call_provider(self.backend.provider().remove_resource(&cluster_claim.uid, address)).await
                 {
                     progress.step(&format!("{address}: {error}"));
                 }
@@ -157,7 +157,8 @@ impl Operator {
         let (removed, kept) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
         if kept.is_empty() {
             // While a volume exists, the name stays claimed: a new cluster with this name could not use the volume.
-            self.asked(self.backend.provider().release_cluster(self.backend.cluster(), &cluster_claim.uid)).await?;
+            self.call_provider(self.backend.provider().release_cluster(self.backend.cluster(), &cluster_claim.uid))
+                .await?;
         }
         Ok(Destroyed { machines: ended.len(), removed, kept })
     }
@@ -166,17 +167,17 @@ impl Operator {
     async fn stop_healing(&self, uid: &ClusterUid, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
         let mut managers = BTreeSet::new();
         // One listing may lack a manager whose controller would repair the cluster during its destruction.
-        for observe in 0..LOOKS_FOR_NOBODY {
+        for observe in 0..CONFIRMING_LISTINGS {
             if observe > 0 {
                 progress.waits_for("a second check that no manager runs");
                 sleep(Duration::from_millis(self.backend.policy().absence_ms)).await;
             }
             let inventory = self.list(uid, Some(spec)).await?;
             managers.extend(managers_of(spec, &inventory).map(|machine| machine.id.clone()));
-            if !inventory.complete || !nobody_runs(spec, &inventory) {
+            if !inventory.complete || !no_manager_runs(spec, &inventory) {
                 break;
             }
-            if inventory.strong || observe + 1 == LOOKS_FOR_NOBODY {
+            if inventory.strong || observe + 1 == CONFIRMING_LISTINGS {
                 return Ok(());
             }
         }
@@ -209,7 +210,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<(Vec<VolumeId>, Vec<VolumeId>), OperatorError> {
         let (mut removed, mut kept) = (Vec::new(), Vec::new());
-        let inventory = self.list_whole(uid, spec).await?;
+        let inventory = self.list_complete(uid, spec).await?;
         for volume in inventory.all_volumes() {
             if !named.contains(&volume.id) {
                 kept.push(volume.id.clone());
@@ -219,7 +220,7 @@ impl Operator {
             // The volume may still be attached to the terminated machine.
             let deadline = Instant::now() + self.time_limit();
             loop {
-                match self.asked(self.backend.provider().remove_volume(uid, &volume.id)).await {
+                match self.call_provider(self.backend.provider().remove_volume(uid, &volume.id)).await {
                     Ok(()) => break,
                     Err(_) if matches!(volume.state, VolumeState::Held(_)) && Instant::now() < deadline => {
                         sleep(POLL_INTERVAL).await;
@@ -255,7 +256,7 @@ fn not_all_is_seen(cluster: &str, unclear: &[String]) -> OperatorError {
 }
 
 /// True if all machines of managers are terminated.
-fn nobody_runs(spec: &Spec, inventory: &Inventory) -> bool {
+fn no_manager_runs(spec: &Spec, inventory: &Inventory) -> bool {
     managers_of(spec, inventory).next().is_none()
 }
 

@@ -8,7 +8,7 @@ use crate::error::OperatorError;
 
 /// Outcome of a destruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Over {
+pub enum DestroyOutcome {
     /// Its name is free, or belongs to another cluster.
     Gone,
     /// These volumes were kept, and reserve the name.
@@ -34,16 +34,16 @@ pub(super) fn kept_volumes(
 
 impl Operator {
     /// Returns how the cluster with this ID ended. None if it exists, or the provider does not answer.
-    pub async fn over(&self, uid: &kit_model::ClusterUid, spec: Option<&Spec>) -> Option<Over> {
+    pub async fn over(&self, uid: &kit_model::ClusterUid, spec: Option<&Spec>) -> Option<DestroyOutcome> {
         match self.cluster_claim().await.ok()? {
             Some(cluster_claim) if cluster_claim.uid == *uid => {}
-            _ => return Some(Over::Gone),
+            _ => return Some(DestroyOutcome::Gone),
         }
         let inventory = self.list(uid, spec).await.ok()?;
         let cached = self.cached(uid).await;
         let last_seen = cached.as_ref().map(|(cluster_state, _)| &cluster_state.value);
         let spec = cached.as_ref().map(|(_, spec)| &**spec).or(spec);
-        kept_volumes(&inventory, spec, last_seen).map(Over::Kept)
+        kept_volumes(&inventory, spec, last_seen).map(DestroyOutcome::Kept)
     }
 
     /// True if the cluster was destroyed and its volumes were kept.
@@ -55,8 +55,8 @@ impl Operator {
     pub async fn if_destroyed(&self, spec: Option<&Spec>) -> Option<OperatorError> {
         let cluster_claim = self.cluster_claim().await.ok()??;
         match self.over(&cluster_claim.uid, spec).await? {
-            Over::Gone => None,
-            Over::Kept(volumes) => Some(self.destroyed(&volumes)),
+            DestroyOutcome::Gone => None,
+            DestroyOutcome::Kept(volumes) => Some(self.destroyed(&volumes)),
         }
     }
 
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outage_is_no_destruction() {
+    fn outage_is_not_a_destruction() {
         assert_eq!(kept_volumes(&left(), None, Some(&cluster_state(true))), Some(vec![VolumeId::from("vol-1")]));
         assert_eq!(kept_volumes(&left(), None, Some(&cluster_state(false))), None, "it was not destroyed");
         assert_eq!(kept_volumes(&left(), None, None), None, "the declared resources are unknown");

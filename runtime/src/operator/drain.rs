@@ -7,8 +7,8 @@ use kit_planner::ChangeRefused;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Operator;
+use super::apply::describe_failure;
 use super::apply::refused;
-use super::apply::trouble;
 use super::view::ClusterView;
 use crate::codes;
 use crate::error::OperatorError;
@@ -33,7 +33,10 @@ impl Operator {
                 let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
                 let call = self.call(address, action);
                 let sent = timeout(self.time_limit(), reached.context.swarm.send(&call, &|| Ok(()))).await;
-                sent.ok().as_ref().and_then(trouble).unwrap_or_else(|| "the change is not confirmed".to_owned())
+                sent.ok()
+                    .as_ref()
+                    .and_then(describe_failure)
+                    .unwrap_or_else(|| "the change is not confirmed".to_owned())
             } else if availability == Availability::Drain && node.running_tasks > 0 {
                 format!("it gets no new tasks, but still runs {}", node.running_tasks)
             } else {

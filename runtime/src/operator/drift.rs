@@ -44,7 +44,7 @@ pub(super) fn drift(
     swarm: Option<&SwarmView>,
     cluster_state: Option<&ClusterState>,
 ) -> Vec<Drift> {
-    let seen = Seen::of(inventory, swarm);
+    let seen = Observed::of(inventory, swarm);
     let mut found = Vec::new();
     let mut harmless = Vec::new();
     let mut add = |address: Option<&Address>, kind: DriftKind, why: String| {
@@ -113,7 +113,7 @@ pub(super) fn addresses_of(group: &kit_model::GroupSpec) -> Vec<Address> {
 }
 
 /// Machines, volumes and nodes by address. Terminated machines are left out.
-struct Seen<'a> {
+struct Observed<'a> {
     machines: BTreeMap<&'a Address, Vec<&'a Machine>>,
     volumes: BTreeMap<&'a Address, Vec<&'a Volume>>,
     nodes: BTreeMap<&'a Address, Vec<&'a Node>>,
@@ -121,7 +121,7 @@ struct Seen<'a> {
     has_no_leader: bool,
 }
 
-impl<'a> Seen<'a> {
+impl<'a> Observed<'a> {
     fn of(inventory: &'a Inventory, swarm: Option<&'a SwarmView>) -> Self {
         let mut seen = Self {
             machines: BTreeMap::new(),

@@ -29,7 +29,7 @@ pub struct Recovery {
 }
 
 /// Ability of the running managers to elect a leader.
-pub(super) enum Electing {
+pub(super) enum ElectionAbility {
     /// Not known yet, because too few managers answered. The error of one of them.
     Unknown(Option<String>),
     /// They can elect one.
@@ -38,7 +38,7 @@ pub(super) enum Electing {
     StartedAgain(Vec<Address>),
 }
 
-impl Electing {
+impl ElectionAbility {
     /// Describes what the recovery waits for.
     pub(super) fn waits(&self, managers: &str) -> String {
         match self {
@@ -63,7 +63,7 @@ impl Operator {
         since: Instant,
         recovery: &Recovery,
         progress: &dyn Progress,
-    ) -> Result<Electing, OperatorError> {
+    ) -> Result<ElectionAbility, OperatorError> {
         let members = spec.leader_group().into_iter().flat_map(|group| &group.members);
         let voters: Vec<&Address> =
             members.filter(|member| inventory.volume_of(member).is_some_and(|volume| volume.formed)).collect();
@@ -75,13 +75,13 @@ impl Operator {
             }
         }
         if silent.is_some() && since.elapsed() < SILENT_TIMEOUT {
-            return Ok(Electing::Unknown(silent));
+            return Ok(ElectionAbility::Unknown(silent));
         }
         let now_s = self.backend.clock_now().wall_ms / 1000;
         let count = u32::try_from(voters.len()).unwrap_or(u32::MAX);
         let newest = match kit_planner::force_new_cluster(count, &states, now_s) {
-            ForceNewCluster::TooFewAnswer => return Ok(Electing::Unknown(silent)),
-            ForceNewCluster::NotNeeded => return Ok(Electing::Able),
+            ForceNewCluster::TooFewAnswer => return Ok(ElectionAbility::Unknown(silent)),
+            ForceNewCluster::NotNeeded => return Ok(ElectionAbility::Able),
             ForceNewCluster::WrongClocks(members) => return Err(wrong_clocks(&members, &states, now_s)),
             ForceNewCluster::From(newest) => newest,
         };
@@ -93,7 +93,7 @@ impl Operator {
         }
         self.force_new_cluster(spec, member, recovery, progress).await?;
         let lost = states.into_iter().filter(|(other, state)| other != member && state.is_expired());
-        Ok(Electing::StartedAgain(lost.map(|(other, _)| other).collect()))
+        Ok(ElectionAbility::StartedAgain(lost.map(|(other, _)| other).collect()))
     }
 
     /// Starts the Swarm again from the Raft state of `member`, as its only manager.
@@ -120,8 +120,8 @@ impl Operator {
         member: &Address,
         recovery: &Recovery,
     ) -> Result<ManagerState, String> {
-        let asked = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
-        let printed = timeout(self.time_limit(), asked).await.map_err(|_| "no answer in time".to_owned())??;
+        let call_provider = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
+        let printed = timeout(self.time_limit(), call_provider).await.map_err(|_| "no answer in time".to_owned())??;
         let state: Option<ManagerState> = serde_json::from_slice(&printed).map_err(|error| error.to_string())?;
         state.ok_or_else(|| "its volume has no Swarm state".to_owned())
     }

@@ -76,7 +76,7 @@ impl Operator {
                         if let Some(why) = view
                             .cluster_state
                             .as_ref()
-                            .and_then(|cluster_state| self.needs_a_person(&cluster_state.value))
+                            .and_then(|cluster_state| self.check_action_required(&cluster_state.value))
                         {
                             return Err(why);
                         }
@@ -123,7 +123,7 @@ impl Operator {
 
 impl Operator {
     /// Returns an error if the cluster cannot become up to date without a person.
-    fn needs_a_person(&self, cluster_state: &ClusterState) -> Option<OperatorError> {
+    fn check_action_required(&self, cluster_state: &ClusterState) -> Option<OperatorError> {
         let error = |message: String| OperatorError::new(codes::NOT_CONVERGED, message);
         if cluster_state.destroying {
             return Some(error("the cluster is being destroyed".to_owned()));

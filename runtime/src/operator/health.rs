@@ -204,7 +204,7 @@ impl Report {
         let is_up = self.unreachable.is_none() && self.controller_down.is_none();
         // Only the controller on the Swarm leader acts.
         let holder = self.leader.as_ref().or(self.holder.as_ref()).filter(|_| is_up)?;
-        let is_active = self.permit == Some(LeaseState::Open)
+        let is_active = self.lease == Some(LeaseState::Open)
             || self.health == Health::Degraded
             || self.members.iter().any(|one| one.operation.is_some());
         let state = if is_active { "active" } else { "idle" };

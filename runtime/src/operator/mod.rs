@@ -14,7 +14,6 @@ mod destroyed;
 mod drain;
 mod drift;
 mod dry_run;
-mod elsewhere;
 mod expired;
 mod follow;
 mod health;
@@ -25,6 +24,7 @@ mod outage;
 mod quorum;
 mod reach;
 mod recover;
+mod remote_files;
 mod report;
 mod resources;
 mod secrets;
@@ -39,23 +39,23 @@ use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
 use tokio::time::timeout;
 
 pub use apply::Revision;
-pub(crate) use apply::trouble;
-pub use apply::{Begun, random_uid};
+pub(crate) use apply::describe_failure;
+pub use apply::{Bootstrapped, random_uid};
 pub use autoscale::AutoscaleReport;
 pub use change::{Change, Changed};
 pub use changes::{ChangeKind, PlannedChange};
 pub use condition::{ConditionGroup, ConditionReport};
-pub use destroy::{Destroyed, Destruction};
-pub use destroyed::Over;
+pub use destroy::{DestroyPlan, Destroyed};
+pub use destroyed::DestroyOutcome;
 pub(crate) use drift::machine_state;
 pub use dry_run::{ChangedValue, DryRun, PlannedStep, Refusal};
-pub use elsewhere::Brought;
 pub use expired::Recovery;
 pub use health::{Health, MemberState, Row};
 pub use history::HistoryEntry;
 pub use quorum::{Quorum, QuorumForecast};
 pub use reach::Reached;
 pub use recover::Recovered;
+pub use remote_files::CopiedFiles;
 pub use report::{
     ControllerReport, ControllerStatus, MachineReport, MemberReport, NodeReport, Report, ResourceReport, VolumeReport,
 };
@@ -100,7 +100,7 @@ impl Operator {
     /// # Errors
     /// If the provider does not answer.
     pub async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, OperatorError> {
-        self.asked(self.backend.provider().cluster_claim(self.backend.cluster())).await
+        self.call_provider(self.backend.provider().cluster_claim(self.backend.cluster())).await
     }
 
     /// Returns the cluster's inventory.
@@ -111,10 +111,10 @@ impl Operator {
         let ips: BTreeSet<IpAddr> =
             spec.iter().flat_map(|spec| spec.members.values()).filter_map(|member| member.ip).collect();
         let ips: Vec<IpAddr> = ips.into_iter().collect();
-        self.asked(self.backend.provider().list(uid, &ips)).await
+        self.call_provider(self.backend.provider().list(uid, &ips)).await
     }
 
-    pub(crate) async fn asked<T>(
+    pub(crate) async fn call_provider<T>(
         &self,
         question: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T, OperatorError> {

@@ -7,7 +7,7 @@ use kit_model::{Address, Approval, ClusterState, Spec};
 use kit_planner::{Resume, RetryTracker};
 use tokio::time::{Instant, sleep};
 
-use super::apply::refused_for_good;
+use super::apply::check_not_fatal;
 use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;
@@ -78,7 +78,7 @@ impl Operator {
                 .unwrap_or_default();
                 for step in &plan.steps {
                     let outcome = self.send(&cluster_claim.uid, step, &mut attempts, progress).await;
-                    refused_for_good(step, outcome.as_ref())?;
+                    check_not_fatal(step, outcome.as_ref())?;
                 }
                 waits_for = match plan.blocked.first() {
                     Some(blocked) => format!("{member}: {}", blocked.reason),

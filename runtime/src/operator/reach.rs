@@ -53,7 +53,7 @@ impl Operator {
     /// # Errors
     /// If none answers; with the error of each.
     pub async fn reach(&self, candidates: &[Address]) -> Result<Reached, OperatorError> {
-        let only = self.backend.goes_through().map(std::slice::from_ref);
+        let only = self.backend.only_reachable_member().map(std::slice::from_ref);
         let candidates = only.unwrap_or(candidates);
         let mut said = Vec::new();
         let mut following = None;

@@ -8,8 +8,8 @@ use kit_model::{Address, ClusterUid, Inventory, MachineState, Plan, Spec, Volume
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
-use super::apply::refused_for_good;
-use super::expired::{Electing, Recovery};
+use super::apply::check_not_fatal;
+use super::expired::{ElectionAbility, Recovery};
 use super::reach::candidates;
 use super::{Operator, Progress};
 use crate::codes;
@@ -72,7 +72,7 @@ impl Operator {
         let restarted = self.recover_hosts(&cluster_claim.uid, spec, &inventory, recovery, progress).await?;
         let recovered = match restarted {
             Some(lost) => Recovered::StartedAgain(lost),
-            None => self.bring_back(&cluster_claim.uid, spec, false, recovery, progress).await?,
+            None => self.recover_managers(&cluster_claim.uid, spec, false, recovery, progress).await?,
         };
         if let Recovered::StartedAgain(lost) = &recovered
             && !lost.is_empty()
@@ -94,11 +94,17 @@ impl Operator {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
         // The file may have other managers than the Swarm.
         let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
-        self.bring_back(&cluster_claim.uid, committed.as_deref().unwrap_or(spec), true, &Recovery::default(), progress)
-            .await
+        self.recover_managers(
+            &cluster_claim.uid,
+            committed.as_deref().unwrap_or(spec),
+            true,
+            &Recovery::default(),
+            progress,
+        )
+        .await
     }
 
-    async fn bring_back(
+    async fn recover_managers(
         &self,
         uid: &ClusterUid,
         spec: &Spec,
@@ -111,7 +117,7 @@ impl Operator {
         let deadline = Instant::now() + TIME_LIMIT;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
         let mut waits_for;
-        let (mut electing, mut running_since) = (Electing::Unknown(None), None);
+        let (mut electing, mut running_since) = (ElectionAbility::Unknown(None), None);
         loop {
             if let Ok(reached) = self.reach(&candidates(Some(spec), None)).await {
                 // The first leader commits that the destruction is over.
@@ -119,8 +125,8 @@ impl Operator {
                     reached.cluster_state.as_ref().is_some_and(|cluster_state| !cluster_state.value.destroying);
                 if is_over || !restarts {
                     return Ok(match electing {
-                        Electing::StartedAgain(lost) => Recovered::StartedAgain(lost),
-                        Electing::Unknown(_) | Electing::Able => Recovered::Answers,
+                        ElectionAbility::StartedAgain(lost) => Recovered::StartedAgain(lost),
+                        ElectionAbility::Unknown(_) | ElectionAbility::Able => Recovered::Answers,
                     });
                 }
             }
@@ -132,15 +138,15 @@ impl Operator {
                     if blind && electors.is_some() {
                         return Ok(Recovered::Runs);
                     }
-                    if electors.is_some() && matches!(electing, Electing::Unknown(_)) {
+                    if electors.is_some() && matches!(electing, ElectionAbility::Unknown(_)) {
                         let since = *running_since.get_or_insert_with(Instant::now);
                         electing = self.see_to_certificates(spec, &inventory, since, recovery, progress).await?;
                     }
                     if self.backend.sees_no_swarm() {
                         match electing {
-                            Electing::Unknown(_) => {}
-                            Electing::Able => return Ok(Recovered::Runs),
-                            Electing::StartedAgain(lost) => return Ok(Recovered::StartedAgain(lost)),
+                            ElectionAbility::Unknown(_) => {}
+                            ElectionAbility::Able => return Ok(Recovered::Runs),
+                            ElectionAbility::StartedAgain(lost) => return Ok(Recovered::StartedAgain(lost)),
                         }
                     }
                     let plan = if electors.is_some() {
@@ -152,7 +158,7 @@ impl Operator {
                     };
                     for step in &plan.steps {
                         let outcome = self.send(uid, step, &mut attempts, progress).await;
-                        refused_for_good(step, outcome.as_ref())?;
+                        check_not_fatal(step, outcome.as_ref())?;
                     }
                     waits_for = match plan.blocked.first() {
                         Some(blocked) => match &blocked.address {
@@ -204,16 +210,16 @@ impl Operator {
 
 /// Returns the managers that run with their volumes, if they are enough to elect a leader.
 fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
-    let whole = whole_managers(spec, inventory);
+    let present = present_managers(spec, inventory);
     // The tag of its volume shows that a member is a voter.
     let members = spec.leader_group().into_iter().flat_map(|group| &group.members);
     let voters = members.filter(|address| inventory.volume_of(address).is_some_and(|volume| volume.formed)).count();
     let voters = u32::try_from(voters).unwrap_or(u32::MAX);
-    (whole.len() >= kit_planner::majority(voters) as usize).then(|| whole.join(", "))
+    (present.len() >= kit_planner::majority(voters) as usize).then(|| present.join(", "))
 }
 
 /// Returns the managers whose machine runs with its volume, or is in an unknown state.
-fn whole_managers(spec: &Spec, inventory: &Inventory) -> Vec<String> {
+fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<String> {
     spec.leader_group()
         .iter()
         .flat_map(|group| &group.members)

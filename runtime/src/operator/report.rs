@@ -67,7 +67,8 @@ pub struct Report {
     /// The member whose controller had the lease last.
     pub holder: Option<Address>,
     /// State of its lease.
-    pub permit: Option<LeaseState>,
+    #[serde(rename = "permit")]
+    pub lease: Option<LeaseState>,
     /// Why the cluster is paused.
     pub paused: Option<String>,
     /// True while `kitc destroy` removes the cluster.
@@ -243,7 +244,7 @@ impl Operator {
         let converged = is_known && found.as_ref().is_some_and(Vec::is_empty);
         let differences: Option<BTreeMap<Address, Drift>> =
             found.map(|found| found.into_iter().filter_map(|one| Some((one.address.clone()?, one))).collect());
-        let sights = Sights::of(view, cluster_state, &conditions, differences.as_ref());
+        let sights = ReportInput::of(view, cluster_state, &conditions, differences.as_ref());
         let mut members: Vec<MemberReport> = Vec::new();
         for group in spec.iter().flat_map(|spec| spec.groups.values()) {
             members.extend(addresses_of(group).into_iter().map(|address| {
@@ -282,7 +283,7 @@ impl Operator {
             holder: cluster_state
                 .and_then(|cluster_state| cluster_state.holder.as_ref())
                 .map(|holder| holder.member.clone()),
-            permit: cluster_state.map(|cluster_state| cluster_state.lease),
+            lease: cluster_state.map(|cluster_state| cluster_state.lease),
             paused: cluster_state.and_then(|cluster_state| cluster_state.paused.clone()),
             destroying: cluster_state.is_some_and(|cluster_state| cluster_state.destroying),
             destroyed,
@@ -530,7 +531,7 @@ fn runs(shown: &PublishedStatus) -> bool {
 }
 
 /// Machines, volumes and nodes by address, and what else a member's report is made from.
-struct Sights<'a> {
+struct ReportInput<'a> {
     machines: BTreeMap<&'a Address, Vec<MachineReport>>,
     /// Addresses whose terminated machine is still listed.
     terminated: BTreeSet<&'a Address>,
@@ -543,7 +544,7 @@ struct Sights<'a> {
     differences: Option<&'a BTreeMap<Address, Drift>>,
 }
 
-impl<'a> Sights<'a> {
+impl<'a> ReportInput<'a> {
     fn of(
         view: &'a ClusterView,
         cluster_state: Option<&'a ClusterState>,

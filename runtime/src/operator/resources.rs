@@ -10,7 +10,7 @@ use kit_model::{
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
-use super::apply::{step_refused, trouble};
+use super::apply::{describe_failure, step_refused};
 use super::changes::{ChangeKind, PlannedChange};
 use super::{Operator, Progress};
 use crate::codes;
@@ -91,7 +91,7 @@ impl Operator {
                 if outcome == Outcome::Done && !matches!(step.action, Action::CreateResource { .. }) {
                     done.push(step.action.clone());
                 }
-                waits_for = format!("{}: {}", step.address, trouble(&outcome).unwrap_or_default());
+                waits_for = format!("{}: {}", step.address, describe_failure(&outcome).unwrap_or_default());
             }
             if Instant::now() >= deadline {
                 let why = format!("resources are not ready after {} s: {waits_for}", TIME_LIMIT.as_secs());

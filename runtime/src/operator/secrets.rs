@@ -13,12 +13,12 @@ impl Operator {
     ///
     /// # Errors
     /// If one is missing that a machine of `spec` reads.
-    pub fn give_secrets(&self, spec: &Spec, secrets: Secrets) -> Result<(), OperatorError> {
+    pub fn set_first_secrets(&self, spec: &Spec, secrets: Secrets) -> Result<(), OperatorError> {
         let is_missing = |(_, made): &(&str, Option<&String>)| made.is_none_or(|made| secrets.get(made).is_none());
         if let Some((name, _)) = needed(spec).into_iter().find(is_missing) {
-            return Err(never_given(name));
+            return Err(missing_secret(name));
         }
-        self.backend.give_secrets(secrets);
+        self.backend.set_first_secrets(secrets);
         Ok(())
     }
 
@@ -26,16 +26,16 @@ impl Operator {
     ///
     /// # Errors
     /// If the Swarm does not answer, or one is missing that a machine of `spec` reads.
-    pub async fn keep_secrets(&self, spec: &Spec, secrets: &Secrets) -> Result<(), OperatorError> {
+    pub async fn store_secrets(&self, spec: &Spec, secrets: &Secrets) -> Result<(), OperatorError> {
         let needed = needed(spec);
         if needed.is_empty() {
             return Ok(());
         }
         let known: Vec<String> = needed.iter().filter_map(|(_, made)| made.cloned()).collect();
-        let missing = self.backend.keep_secrets(secrets, &known).await?;
+        let missing = self.backend.store_secrets(secrets, &known).await?;
         let is_missing = |(_, made): &&(&str, Option<&String>)| made.is_none_or(|made| missing.contains(made));
         match needed.iter().find(is_missing) {
-            Some((name, _)) => Err(never_given(name)),
+            Some((name, _)) => Err(missing_secret(name)),
             None => Ok(()),
         }
     }
@@ -49,7 +49,7 @@ fn needed(spec: &Spec) -> Vec<(&str, Option<&String>)> {
     spec.secrets().into_iter().map(|name| (name, spec.fingerprints.get(name))).collect()
 }
 
-fn never_given(name: &str) -> OperatorError {
+fn missing_secret(name: &str) -> OperatorError {
     let why = format!("a setup script reads the secret {name}, which the cluster does not have");
     OperatorError::new(codes::CANNOT_APPLY, why).with_help(format!("add `--secret {name}=@FILE` to the command"))
 }

@@ -12,8 +12,8 @@ use kit_planner::{Specs, identify_nodes};
 use tokio::time::timeout;
 
 use super::Operator;
-use super::elsewhere::Brought;
 use super::reach::candidates;
+use super::remote_files::CopiedFiles;
 use crate::controller::HostState;
 use crate::controller::spec_of;
 use crate::error::OperatorError;
@@ -128,8 +128,8 @@ impl Operator {
             Some(_) => None,
             None => self.list(&claimed.uid, None).await.ok(),
         };
-        let asked = self.candidates(&claimed.uid, spec, first.as_ref()).await;
-        let reached = self.reach(&asked).await;
+        let call_provider = self.candidates(&claimed.uid, spec, first.as_ref()).await;
+        let reached = self.reach(&call_provider).await;
         let mut specs = Specs::new();
         let mut swarm = Err(reached.as_ref().err().map(|error| error.in_one_line()).unwrap_or_default());
         let (mut cluster_state, mut leader) = (None, None);
@@ -169,11 +169,11 @@ impl Operator {
         }
         let mut seen_elsewhere = BTreeSet::new();
         let mut memories = Vec::new();
-        if self.backend.looks_elsewhere()
-            && let Ok(brought) = Brought::place()
+        if self.backend.has_remote_files()
+            && let Ok(brought) = CopiedFiles::place()
         {
-            let through = self.backend.goes_through();
-            let members = through.map_or(&*asked, std::slice::from_ref);
+            let through = self.backend.only_reachable_member();
+            let members = through.map_or(&*call_provider, std::slice::from_ref);
             // The times in this state are those of the machine's boot clock, which differs from that of this machine.
             let files: &[&str] = if through.is_some() { &[STATUS] } else { &[STATUS, MEMORY] };
             // The report shows which controllers have no status.

@@ -40,7 +40,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_read_only_below_sys_is_found() {
+    fn read_only_mounts_below_sys_are_found() {
         let mounts = "1 0 0:1 / / ro - overlay overlay ro\n\
                       2 1 0:2 / /sys ro,nosuid,relatime - sysfs sysfs ro\n\
                       3 2 0:3 / /sys/fs/cgroup/cpu ro,nosuid master:9 - cgroup cgroup rw,cpu\n\

@@ -19,7 +19,7 @@ use kit_swarm::EngineService;
 pub use supervisor::{Supervision, supervise};
 
 pub(crate) use output::ErrorOutput;
-pub(crate) use restarting::{Kept, Told, Until};
+pub(crate) use restarting::{RestartUntil, ServiceEvents, SupervisedService};
 use supervised::Supervised;
 use systemctl::Systemctl;
 
@@ -52,7 +52,7 @@ pub(crate) trait Services: EngineService {
 
     /// Runs `boot` at each start of the machine. With `guards_engine`, Docker does not start before [`EngineService::start`]. Returns false if this is
     /// set up already, and none if the machine does not need it.
-    async fn keep_boot(&self, boot: &Service, guards_engine: bool) -> Result<Option<bool>, String>;
+    async fn install_boot_service(&self, boot: &Service, guards_engine: bool) -> Result<Option<bool>, String>;
 
     /// Allows other programs to start Docker until it is stopped, such as the package that installs it.
     fn let_engine_start(&self) -> Result<(), String> {

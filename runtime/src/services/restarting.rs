@@ -28,12 +28,12 @@ const END_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Receiver of events, and the member in them.
 #[derive(Clone)]
-pub(crate) struct Told {
+pub(crate) struct ServiceEvents {
     pub(crate) events: Arc<dyn EventSink>,
     pub(crate) address: Option<Address>,
 }
 
-impl Told {
+impl ServiceEvents {
     pub(crate) fn warn(&self, kind: &str, what: String) {
         let report = report(Level::Warn, kind, what);
         self.events.event(&EventRecord::new(SystemClock.now().wall_ms, self.address.clone(), report));
@@ -42,7 +42,7 @@ impl Told {
 
 /// Condition on which a service is not restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Until {
+pub(crate) enum RestartUntil {
     /// Never.
     Stopped,
     /// If it succeeded.
@@ -50,16 +50,16 @@ pub(crate) enum Until {
 }
 
 /// A service that is supervised until it is stopped.
-pub(crate) struct Kept {
+pub(crate) struct SupervisedService {
     command: Vec<String>,
     stop: oneshot::Sender<()>,
     keeper: JoinHandle<()>,
 }
 
-impl Kept {
-    pub(crate) fn start(name: &str, command: Vec<String>, until: Until, told: Told) -> Self {
+impl SupervisedService {
+    pub(crate) fn start(name: &str, command: Vec<String>, until: RestartUntil, reporter: ServiceEvents) -> Self {
         let (stop, stopped) = oneshot::channel();
-        let keeper = tokio::spawn(keep(name.to_owned(), command.clone(), until, told, stopped));
+        let keeper = tokio::spawn(keep(name.to_owned(), command.clone(), until, reporter, stopped));
         Self { command, stop, keeper }
     }
 
@@ -76,7 +76,13 @@ impl Kept {
     }
 }
 
-async fn keep(name: String, command: Vec<String>, until: Until, told: Told, mut stopped: oneshot::Receiver<()>) {
+async fn keep(
+    name: String,
+    command: Vec<String>,
+    until: RestartUntil,
+    reporter: ServiceEvents,
+    mut stopped: oneshot::Receiver<()>,
+) {
     let mut pause = FIRST_PAUSE;
     loop {
         let begun = Instant::now();
@@ -92,7 +98,7 @@ async fn keep(name: String, command: Vec<String>, until: Until, told: Told, mut 
                     }
                 };
                 let why = match status {
-                    Ok(status) if status.success() && until == Until::Succeeded => return,
+                    Ok(status) if status.success() && until == RestartUntil::Succeeded => return,
                     Ok(status) => status.to_string(),
                     Err(error) => error.to_string(),
                 };
@@ -106,7 +112,7 @@ async fn keep(name: String, command: Vec<String>, until: Until, told: Told, mut 
             pause = FIRST_PAUSE;
         }
         ended = format!("{name} ended: {ended}; restarting in {} s", pause.as_secs());
-        told.warn("service-ended", ended);
+        reporter.warn("service-ended", ended);
         tokio::select! {
             () = sleep(pause) => {}
             _ = &mut stopped => break,
@@ -114,7 +120,7 @@ async fn keep(name: String, command: Vec<String>, until: Until, told: Told, mut 
         pause = LONGEST_PAUSE.min(pause * 2);
     }
     if let Err(why) = processes::end_all(&name, END_TIMEOUT).await {
-        told.warn("service-ended", why);
+        reporter.warn("service-ended", why);
     }
 }
 

@@ -12,7 +12,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use super::restarting::{Kept, Told, Until};
+use super::restarting::{RestartUntil, ServiceEvents, SupervisedService};
 use super::supervised::{Answer, Request, read_line, write_line};
 use super::{ENGINE, as_privileged};
 use crate::codes;
@@ -45,18 +45,21 @@ pub struct Supervision {
 /// If the socket cannot be created.
 pub async fn supervise(supervision: Supervision, end: impl Future<Output = ()>) -> Result<(), OperatorError> {
     let Supervision { socket, engine, boot, address, events } = supervision;
-    let told = Told { events, address };
+    let reporter = ServiceEvents { events, address };
     for why in as_privileged::make_writable() {
-        told.warn("service-ground", why);
+        reporter.warn("service-ground", why);
     }
     let listener = listen(&socket).map_err(|error| {
         let why = format!("cannot create the socket of the service supervisor: {}: {error}", socket.display());
         OperatorError::new(codes::ENGINE_NOT_STARTED, why)
     })?;
-    let table =
-        Table { commands: BTreeMap::from([(ENGINE.to_owned(), engine)]), kept: BTreeMap::new(), told: told.clone() };
+    let table = Table {
+        commands: BTreeMap::from([(ENGINE.to_owned(), engine)]),
+        kept: BTreeMap::new(),
+        reporter: reporter.clone(),
+    };
     let table = Arc::new(Mutex::new(table));
-    let booting = Kept::start(BOOT, boot, Until::Succeeded, told);
+    let booting = SupervisedService::start(BOOT, boot, RestartUntil::Succeeded, reporter);
     let asked = {
         let table = Arc::clone(&table);
         tokio::spawn(async move {
@@ -98,8 +101,8 @@ async fn answer(mut stream: UnixStream, table: Arc<Mutex<Table>>) {
 /// The services of the machine: their commands, and those that run.
 struct Table {
     commands: BTreeMap<String, Vec<String>>,
-    kept: BTreeMap<String, Kept>,
-    told: Told,
+    kept: BTreeMap<String, SupervisedService>,
+    reporter: ServiceEvents,
 }
 
 impl Table {
@@ -130,7 +133,7 @@ impl Table {
             Some(other) => other.stop().await,
             None => {}
         }
-        let kept = Kept::start(&service, command.clone(), Until::Stopped, self.told.clone());
+        let kept = SupervisedService::start(&service, command.clone(), RestartUntil::Stopped, self.reporter.clone());
         self.commands.insert(service.clone(), command);
         self.kept.insert(service, kept);
         true

@@ -151,7 +151,7 @@ impl Services for Systemctl {
         Ok(true)
     }
 
-    async fn keep_boot(&self, boot: &Service, guards_engine: bool) -> Result<Option<bool>, String> {
+    async fn install_boot_service(&self, boot: &Service, guards_engine: bool) -> Result<Option<bool>, String> {
         let unit = format!("{}.service", boot.name);
         let mut changed = self.write(&unit, &unit_of_boot(boot))?;
         // Udev reads new rules by itself.
@@ -273,25 +273,25 @@ mod tests {
     const SHOW: &str = "show -p LoadState kit-boot.service";
 
     #[tokio::test]
-    async fn a_boot_that_systemd_does_not_take_is_said_at_once_and_each_time() {
+    async fn refused_boot_unit_is_reported_each_time() {
         let directory = tempfile::tempdir().unwrap();
         let systemd = machine(directory.path());
         let boot =
             Service { name: "kit-boot", description: "Kit boots", command: vec!["/usr/local/bin/kitc".to_owned()] };
         for state in ["bad-setting", "error", "masked", ""] {
             fs::write(directory.path().join("load-state"), state).unwrap();
-            let why = systemd.keep_boot(&boot, true).await.unwrap_err();
+            let why = systemd.install_boot_service(&boot, true).await.unwrap_err();
             assert!(why.contains(&format!("did not load it ({state})")), "{why}");
         }
         fs::write(directory.path().join("load-state"), "loaded").unwrap();
-        assert_eq!(systemd.keep_boot(&boot, true).await, Ok(Some(false)));
+        assert_eq!(systemd.install_boot_service(&boot, true).await, Ok(Some(false)));
         // Systemd before 244 refuses a oneshot service with a restart.
         let unit = fs::read_to_string(directory.path().join("units/kit-boot.service")).unwrap();
         assert!(unit.contains("\nRestart=on-failure\n") && !unit.contains("oneshot"), "{unit}");
     }
 
     #[tokio::test]
-    async fn systemd_boots_a_machine_by_kitc_and_starts_no_engine_before() {
+    async fn systemd_runs_kitc_boot_before_docker() {
         let directory = tempfile::tempdir().unwrap();
         let systemd = machine(directory.path());
         let asked = || {
@@ -305,16 +305,16 @@ mod tests {
             description: "Kit boots this machine",
             command: ["/usr/local/bin/kitc", "boot", file].map(str::to_owned).to_vec(),
         };
-        assert_eq!(systemd.keep_boot(&boot("/var/lib/kit/boot.json"), true).await, Ok(Some(true)));
+        assert_eq!(systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), true).await, Ok(Some(true)));
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
-        assert_eq!(systemd.keep_boot(&boot("/var/lib/kit/boot.json"), true).await, Ok(Some(false)));
+        assert_eq!(systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), true).await, Ok(Some(false)));
         assert_eq!(asked(), [SHOW]);
         // The unit file was changed by another version of kitc or by a person.
-        assert_eq!(systemd.keep_boot(&boot("/other.json"), true).await, Ok(Some(true)));
+        assert_eq!(systemd.install_boot_service(&boot("/other.json"), true).await, Ok(Some(true)));
         assert_eq!(asked(), ["daemon-reload", SHOW]);
         fs::remove_file(directory.path().join("units").join(WANTS).join("kit-boot.service")).unwrap();
         fs::remove_file(directory.path().join("units/docker.socket.d/kit.conf")).unwrap();
-        assert_eq!(systemd.keep_boot(&boot("/other.json"), true).await, Ok(Some(true)));
+        assert_eq!(systemd.install_boot_service(&boot("/other.json"), true).await, Ok(Some(true)));
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
         let may_start = directory.path().join("run/engine-may-start");
         for (unit, needs) in ENGINE_UNITS {

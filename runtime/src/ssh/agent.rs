@@ -24,10 +24,10 @@ use super::protocol::{
     Change, Enrollment, HostRecord, MachineTags, NewMachine, PREFIX, READY, Report, Request, refusal,
 };
 use super::provider::SshProvider;
-use crate::boot::{BootPlaces, HOST_RECORD, Installation};
+use crate::boot::{BootPaths, HOST_RECORD, Installation};
 use crate::clock::{Clock as _, SystemClock};
 use crate::file_lock::FileLock;
-use crate::machine::kept_at;
+use crate::machine::controller_file_path;
 use crate::own_program::is_replaced;
 use crate::ssh_tunnel::{is_plain, output_of};
 use crate::{atomic_file, private_directory, remote_manager};
@@ -48,8 +48,8 @@ const POWER_TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// If `input` or `output` fails.
-pub async fn serve_host(places: &BootPlaces, input: impl BufRead, mut output: impl Write) -> io::Result<()> {
-    let agent = Agent { host: Installation { places } };
+pub async fn serve_host(paths: &BootPaths, input: impl BufRead, mut output: impl Write) -> io::Result<()> {
+    let agent = Agent { host: Installation { paths } };
     writeln!(output, "{PREFIX}{READY}")?;
     output.flush()?;
     for line in input.lines().take_while(|_| !is_replaced()) {
@@ -95,7 +95,7 @@ impl Agent<'_> {
             Request::GetList => json!(self.list().map_err(failed)?),
             Request::ReadFile { name } if is_plain(&name, "") => {
                 let record = self.record().map_err(failed)?.ok_or_else(not_enrolled)?;
-                json!(fs::read_to_string(kept_at(&record.enrollment.address, &name)).ok())
+                json!(fs::read_to_string(controller_file_path(&record.enrollment.address, &name)).ok())
             }
             Request::ReadFile { name } => return Err(fatal(format!("invalid file name {name:?}"))),
             Request::CheckLogins => json!(self.check_logins().await.map_err(failed)?),
@@ -124,7 +124,7 @@ impl Agent<'_> {
     async fn report(&self) -> Result<Option<Report>, String> {
         let Some(record) = self.record()? else { return Ok(None) };
         let key_at = |path: &Path| PublicKey::try_from(fs::read_to_string(path).ok()?).ok();
-        let host_key = |kind: &str| key_at(&self.host.places.ssh.join(format!("ssh_host_{kind}_key.pub")));
+        let host_key = |kind: &str| key_at(&self.host.paths.ssh.join(format!("ssh_host_{kind}_key.pub")));
         Ok(Some(Report {
             list_version: self.list()?.map_or(0, |list| list.version),
             is_started: self.host.is_started(),
@@ -136,7 +136,7 @@ impl Agent<'_> {
     }
 
     async fn check_logins(&self) -> Result<BTreeMap<IpAddr, String>, String> {
-        SshProvider::on_manager(&self.host.places.document)?.login_errors().await
+        SshProvider::on_manager(&self.host.paths.document)?.login_errors().await
     }
 
     async fn run_power(&self, ip: IpAddr) -> Result<(), String> {
@@ -328,14 +328,14 @@ impl Agent<'_> {
 
     /// Deletes Kit's data in the Swarm. Without a leader it stays, which does no harm.
     async fn delete_cluster(&self, own: &Enrollment) -> Result<(), String> {
-        if !own.is_manager || Engine::at(&self.host.places.socket).swarm_pin().await.is_err() {
+        if !own.is_manager || Engine::at(&self.host.paths.socket).swarm_pin().await.is_err() {
             return Ok(());
         }
         self.swarm(own)?.delete_cluster().await
     }
 
     fn swarm(&self, own: &Enrollment) -> Result<ManagerEngine, String> {
-        remote_manager::engine(Engine::at(&self.host.places.socket), own.uid.clone())
+        remote_manager::engine(Engine::at(&self.host.paths.socket), own.uid.clone())
     }
 
     async fn uninstall(&self, record: &HostRecord) -> Result<(), String> {
@@ -344,7 +344,7 @@ impl Agent<'_> {
             self.host.enable_engine().await?;
         }
         authorized_keys::update(&record.enrollment.user, None).await?;
-        self.host.places.document.parent().map_or(Ok(()), atomic_file::remove)
+        self.host.paths.document.parent().map_or(Ok(()), atomic_file::remove)
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use async_trait::async_trait;
 use kit_graph::{ClusterKey, Graph, Secrets};
-use kit_model::{Address, BootDocument, BootFinding, BootId, Now, Policy, Provider, StoreError};
+use kit_model::{Address, BootDocument, BootId, BootReport, Now, Policy, Provider, StoreError};
 use kit_swarm::ManagerEngine;
 
 use super::enroll::install_kitc;
@@ -75,7 +75,7 @@ impl SshBackend {
     }
 
     /// Sends a request to one manager after another until one answers. None if the Swarm is not initialized yet.
-    async fn ask_a_manager<T, Answer>(&self, ask: impl Fn(ManagerEngine) -> Answer) -> Result<Option<T>, OperatorError>
+    async fn call_a_manager<T, Answer>(&self, ask: impl Fn(ManagerEngine) -> Answer) -> Result<Option<T>, OperatorError>
     where
         Answer: Future<Output = Result<T, StoreError>>,
     {
@@ -140,25 +140,26 @@ impl ClusterBackend for SshBackend {
         Ok(())
     }
 
-    async fn give_revision(&self, _seed: &Address, _revision: &Revision) -> Result<(), OperatorError> {
+    async fn set_first_revision(&self, _seed: &Address, _revision: &Revision) -> Result<(), OperatorError> {
         Ok(())
     }
 
-    fn give_secrets(&self, secrets: Secrets) {
+    fn set_first_secrets(&self, secrets: Secrets) {
         *held(&self.provider.first_secrets) = secrets;
     }
 
     async fn swarm_key(&self) -> Result<Option<ClusterKey>, OperatorError> {
-        Ok(self.ask_a_manager(|manager| async move { manager.key().await }).await?.flatten())
+        Ok(self.call_a_manager(|manager| async move { manager.key().await }).await?.flatten())
     }
 
-    async fn keep_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
-        let is_kept = self.ask_a_manager(|manager| async move { manager.keep_key(key).await }).await?;
+    async fn store_swarm_key(&self, key: &ClusterKey) -> Result<(), OperatorError> {
+        let is_kept = self.call_a_manager(|manager| async move { manager.store_key(key).await }).await?;
         remote_manager::check_key(self.cluster(), is_kept)
     }
 
-    async fn keep_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, OperatorError> {
-        let missing = self.ask_a_manager(|manager| async move { manager.keep_secrets(secrets, needed).await }).await?;
+    async fn store_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, OperatorError> {
+        let missing =
+            self.call_a_manager(|manager| async move { manager.store_secrets(secrets, needed).await }).await?;
         Ok(missing.unwrap_or_default())
     }
 
@@ -174,11 +175,11 @@ impl ClusterBackend for SshBackend {
         true
     }
 
-    fn looks_elsewhere(&self) -> bool {
+    fn has_remote_files(&self) -> bool {
         true
     }
 
-    async fn file_elsewhere(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
+    async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
         let connection = self.provider.connection(self.provider.ip_of(member)?)?;
         let text: Option<String> = connection.read(Request::ReadFile { name: name.to_owned() }).await?;
         Ok(text.map(String::into_bytes))
@@ -259,7 +260,7 @@ impl Host for MemberHost {
         None
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         Vec::new()
     }
 }

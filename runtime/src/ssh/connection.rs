@@ -19,7 +19,7 @@ use super::protocol::{NOT_ENROLLED, PREFIX, READY, Report, Request};
 use crate::boot::HOST_RECORD;
 use crate::machine::BOOT_DOCUMENT;
 use crate::own_program::KITC;
-use crate::ssh_tunnel::{AS_ROOT, MAX_COMPLAINT_BYTES, MAX_FILE_BYTES, SshLogin, all_of, held, last_words};
+use crate::ssh_tunnel::{AS_ROOT, MAX_FILE_BYTES, MAX_STDERR_BYTES, SshLogin, all_of, held, last_words};
 
 /// File with a manager's private key, in the directory of the boot document. It never leaves its host.
 pub(super) const MANAGER_KEY: &str = "id_ed25519";
@@ -122,7 +122,7 @@ impl Session {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let program = command.as_std().get_program().display().to_string();
         let mut process = command.spawn().map_err(|error| format!("cannot run {program}: {error}"))?;
-        let errors = tokio::spawn(all_of(process.stderr.take(), MAX_COMPLAINT_BYTES));
+        let errors = tokio::spawn(all_of(process.stderr.take(), MAX_STDERR_BYTES));
         let (input, output) = process.stdin.take().zip(process.stdout.take()).ok_or("cannot talk to ssh")?;
         let mut session = Self { _process: process, input, output: BufReader::new(output), errors };
         let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES)).await;

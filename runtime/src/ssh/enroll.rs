@@ -30,7 +30,7 @@ $apt update >/dev/null; $apt install docker.io >/dev/null";
 const ALLOW_DOCKER: &str = r#"PATH=$PATH:/usr/sbin:/sbin; test "$1" = root || usermod -aG docker "$1""#;
 
 /// Hosts of a file, compared with the cluster.
-pub(super) struct Survey {
+pub(super) struct HostComparison {
     list: Option<HostList>,
     reports: Reports,
     /// Hosts that must be enrolled.
@@ -80,7 +80,7 @@ fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, String> {
 
 impl SshProvider {
     /// Finds the hosts of `spec` that Kit is not running on yet, and checks them. Changes nothing.
-    pub(super) async fn survey(&self, spec: &Spec) -> Result<Survey, String> {
+    pub(super) async fn survey(&self, spec: &Spec) -> Result<HostComparison, String> {
         let targets = targets_of(spec);
         held(&self.targets).extend(targets.clone());
         let (list, reports) = match self.observe().await? {
@@ -141,13 +141,13 @@ impl SshProvider {
             check_takeover(swarm, &targets)?;
         }
         all_errors(errors)?;
-        Ok(Survey { list, reports, new, takeover })
+        Ok(HostComparison { list, reports, new, takeover })
     }
 
     /// Installs Kit on the new hosts of `spec`, and gives all hosts the list with them. Adopts the managers of a running Swarm. Returns the members
     /// with a host that was installed again.
     pub(super) async fn prepare(&self, spec: &Spec, step: StepLog<'_>) -> Result<Vec<Address>, String> {
-        let Survey { list: before, mut reports, new, takeover } = self.survey(spec).await?;
+        let HostComparison { list: before, mut reports, new, takeover } = self.survey(spec).await?;
         let mut list = match &before {
             Some(list) => list.clone(),
             None => {
@@ -277,7 +277,7 @@ impl SshProvider {
             }
         };
         on_all(list.hosts.keys().copied().filter(is_behind), send).await?;
-        self.keep_list(Some(list.clone()));
+        self.save_list(Some(list.clone()));
         Ok(())
     }
 
@@ -401,7 +401,7 @@ impl SshProvider {
             step(&format!("{}: remove Kit from {ip}", own.address));
             errors.extend(self.change_host(ip, &own.uid, Change::Uninstall).await.err());
         }
-        self.keep_list(None);
+        self.save_list(None);
         all_errors(errors)
     }
 }

@@ -148,7 +148,7 @@ fn found_node(node: &Value) -> Option<FoundNode> {
 pub async fn inspect_swarm(login: &SshLogin) -> Result<FoundSwarm, OperatorError> {
     let url = login.url();
     let facts = Facts::of(login).await.map_err(|why| {
-        OperatorError::new(codes::NO_WAY, format!("cannot log in to {url}: {why}"))
+        OperatorError::new(codes::NOT_REACHABLE, format!("cannot log in to {url}: {why}"))
             .with_help(format!("`ssh {url} sudo -n true` must work without a password or a question"))
     })?;
     if facts.has("file", crate::machine::BOOT_DOCUMENT) {

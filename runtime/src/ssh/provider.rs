@@ -99,7 +99,7 @@ impl SshProvider {
         held(&self.list).clone()
     }
 
-    pub(super) fn keep_list(&self, list: Option<HostList>) {
+    pub(super) fn save_list(&self, list: Option<HostList>) {
         *held(&self.list) = list;
     }
 
@@ -172,7 +172,7 @@ impl SshProvider {
             // Its file `known_hosts` needs the new hosts.
             self.change(&Route::Local, &list.uid, Change::SetList(list.copy_for(*own))).await?;
         }
-        self.keep_list(Some(list));
+        self.save_list(Some(list));
         Ok(true)
     }
 

@@ -55,7 +55,7 @@ impl EngineError {
     /// True if Docker answered that the Swarm has no leader. It does so with different HTTP statuses.
     #[must_use]
     pub fn has_no_leader(&self) -> bool {
-        matches!(self, Self::Refused(refusal) if says_no_leader(&refusal.message))
+        matches!(self, Self::Refused(refusal) if is_no_leader_error(&refusal.message))
     }
 
     pub(crate) fn is_out_of_sequence(&self) -> bool {
@@ -73,7 +73,7 @@ impl EngineError {
 }
 
 /// True if a message of Docker means that the Swarm has no leader.
-pub(crate) fn says_no_leader(message: &str) -> bool {
+pub(crate) fn is_no_leader_error(message: &str) -> bool {
     message.contains("does not have a leader")
 }
 

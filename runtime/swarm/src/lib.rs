@@ -18,8 +18,8 @@ pub use engine::{DEFAULT_SOCKET, Engine, EngineError, Refusal, SocketError, engi
 pub use identity::Identity;
 pub use local_engine::{EngineService, ServiceCommands, run_command};
 pub use manager::ManagerEngine;
-pub use membership::Part;
-pub use names::{ADDRESS_LABEL, GENERATION_LABEL, UID_LABEL, UnfitUid};
+pub use membership::SwarmMembership;
+pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, node_on_disk};
 pub use raft_log::committed_on_disk;
 pub use store::{KEPT_REVISIONS, MAX_REVISION_BYTES};

@@ -15,10 +15,10 @@ use bollard::models::{LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSp
 use bollard::query_parameters::{ListNodesOptions, ListTasksOptions};
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
-    Address, Admission, Availability, BootDocument, BootEntry, CaDigest, Call, Claim, ClusterState, ClusterUid,
-    CommitResult, Generation, IpNet, LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId, NodeRole,
-    NodeState, Outcome, Reachability, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl, SwarmPin,
-    SwarmView, Ticket, TicketKey, Versioned,
+    Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState, ClusterUid, CommitResult,
+    Generation, IpNet, JoinCredentials, LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId,
+    NodeRole, NodeState, Outcome, Reachability, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl,
+    SwarmPin, SwarmView, Ticket, TicketKey, Versioned,
 };
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
@@ -26,9 +26,9 @@ use tokio::time::sleep;
 use x509_parser::pem::Pem;
 
 use crate::control;
-use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, says_no_leader, words_of};
+use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, is_no_leader_error, words_of};
 use crate::local_engine::EngineService;
-use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, Names, UID_LABEL, UnfitUid};
+use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
 use crate::store::{all_named, cluster_state, key, remove, revisions, secrets};
 
 /// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a rotation. Each is part of every boot document.
@@ -51,7 +51,7 @@ impl ManagerEngine {
     ///
     /// # Errors
     /// If the ID cannot be part of a name.
-    pub fn new(engine: Engine, uid: ClusterUid, service: Arc<dyn EngineService>) -> Result<Self, UnfitUid> {
+    pub fn new(engine: Engine, uid: ClusterUid, service: Arc<dyn EngineService>) -> Result<Self, InvalidUid> {
         let names = Names::of(&uid)?;
         Ok(Self { engine, uid, names, service, own_node: Arc::default(), writing: Arc::default() })
     }
@@ -74,7 +74,7 @@ impl ManagerEngine {
     ///
     /// # Errors
     /// If the Swarm does not answer.
-    pub async fn keep_key(&self, key: &ClusterKey) -> Result<bool, StoreError> {
+    pub async fn store_key(&self, key: &ClusterKey) -> Result<bool, StoreError> {
         key::keep(&self.engine, &self.names.key(), key.expose()).await
     }
 
@@ -82,7 +82,7 @@ impl ManagerEngine {
     ///
     /// # Errors
     /// If the Swarm does not answer.
-    pub async fn keep_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, StoreError> {
+    pub async fn store_secrets(&self, secrets: &Secrets, needed: &[String]) -> Result<Vec<String>, StoreError> {
         for (fingerprint, secret) in secrets.iter() {
             secrets::put(&self.engine, &self.names, fingerprint, secret).await?;
         }
@@ -195,7 +195,7 @@ impl SwarmControl for ManagerEngine {
         self.service.start().await
     }
 
-    async fn entry(&self, boot: &BootDocument) -> Result<Option<BootEntry>, String> {
+    async fn entry(&self, boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
         // A machine without known managers joins no Swarm.
         if boot.seed || boot.manager_ips.is_empty() {
             return Ok(None);
@@ -203,7 +203,7 @@ impl SwarmControl for ManagerEngine {
         let key = self.ticket_key().await.map_err(|error| error.to_string())?;
         let ticket = Ticket::of(&key, &boot.uid, &boot.address, boot.generation);
         let pin = self.engine.swarm_pin().await.map_err(|error| error.to_string())?;
-        Ok(Some(BootEntry { ticket, pin }))
+        Ok(Some(JoinCredentials { ticket, pin }))
     }
 }
 
@@ -360,7 +360,7 @@ fn unanswered(error: EngineError) -> Leadership {
 /// Returns the ID of the local node, if it is a manager and the Swarm has a leader.
 fn own_node(swarm: SwarmInfo) -> Result<String, Leadership> {
     let said = swarm.error.unwrap_or_default();
-    if says_no_leader(&said) {
+    if is_no_leader_error(&said) {
         return Err(Leadership::NoLeader(words_of(&said).to_owned()));
     }
     let no_manager = || Err(Leadership::Unknown("Docker is not a Swarm manager".to_owned()));

@@ -21,11 +21,11 @@ const LISTEN: &str = "0.0.0.0:2377";
 const OVERLAY_PREFIX: u32 = 24;
 
 /// Timeout for joining. Docker returns after 20 s, and continues to try.
-const ENTRY_TIMEOUT: Duration = Duration::from_secs(30);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// State of a machine in a Swarm.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Part {
+pub enum SwarmMembership {
     /// Not in a Swarm.
     None,
     /// An active node.
@@ -53,19 +53,21 @@ impl Engine {
     ///
     /// # Errors
     /// If Docker does not answer within `timeout`.
-    pub async fn part(&self, timeout: Duration) -> Result<Part, EngineError> {
+    pub async fn part(&self, timeout: Duration) -> Result<SwarmMembership, EngineError> {
         let info = self.ask(timeout, async |docker| docker.info().await).await?;
         let swarm = info.swarm.unwrap_or_default();
         let said = words_of(&swarm.error.unwrap_or_default()).to_owned();
         Ok(match (swarm.local_node_state, swarm.node_id.filter(|node| !node.is_empty())) {
-            (Some(LocalNodeState::ACTIVE), Some(node)) => Part::Active {
+            (Some(LocalNodeState::ACTIVE), Some(node)) => SwarmMembership::Active {
                 node: NodeId::new(node),
                 ip: swarm.node_addr.and_then(|text| text.parse().ok()),
                 is_manager: swarm.control_available == Some(true),
             },
-            (Some(LocalNodeState::LOCKED), _) => Part::Locked,
-            (None | Some(LocalNodeState::INACTIVE | LocalNodeState::EMPTY), _) => Part::None,
-            (Some(LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::ACTIVE), _) => Part::Pending(said),
+            (Some(LocalNodeState::LOCKED), _) => SwarmMembership::Locked,
+            (None | Some(LocalNodeState::INACTIVE | LocalNodeState::EMPTY), _) => SwarmMembership::None,
+            (Some(LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::ACTIVE), _) => {
+                SwarmMembership::Pending(said)
+            }
         })
     }
 
@@ -74,7 +76,7 @@ impl Engine {
     ///
     /// # Errors
     /// If Docker does not answer, or is in a Swarm already.
-    pub async fn begin_swarm(&self, ip: IpAddr, overlay_pool: Option<IpNet>) -> Result<(), EngineError> {
+    pub async fn init_swarm(&self, ip: IpAddr, overlay_pool: Option<IpNet>) -> Result<(), EngineError> {
         let request = SwarmInitRequest {
             listen_addr: Some(LISTEN.to_owned()),
             advertise_addr: Some(ip.to_string()),
@@ -82,7 +84,7 @@ impl Engine {
             subnet_size: overlay_pool.map(|_| OVERLAY_PREFIX),
             ..SwarmInitRequest::default()
         };
-        self.ask(ENTRY_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.ask(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
     }
 
     /// Returns the address pools of the Swarm's overlay networks.
@@ -106,14 +108,14 @@ impl Engine {
             force_new_cluster: Some(true),
             ..SwarmInitRequest::default()
         };
-        self.ask(ENTRY_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.ask(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
     }
 
     /// Returns the Swarm's join token for a role.
     ///
     /// # Errors
     /// If Docker does not answer, or is not a manager.
-    pub async fn entry_token(&self, role: NodeRole) -> Result<SecretText, EngineError> {
+    pub async fn join_token(&self, role: NodeRole) -> Result<SecretText, EngineError> {
         let tokens = self.swarm().await?.join_tokens.unwrap_or_default();
         let token = match role {
             NodeRole::Manager => tokens.manager,
@@ -126,7 +128,7 @@ impl Engine {
     ///
     /// # Errors
     /// If Docker does not answer or is not a manager, or another process changes the Swarm's settings at the same time.
-    pub async fn change_entry_tokens(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
+    pub async fn rotate_join_tokens(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
         let swarm = self.swarm().await?;
         let unsaid = || EngineError::Silent("Docker did not return the Swarm's settings".to_owned());
         let version = swarm.version.and_then(|version| version.index).and_then(|index| i64::try_from(index).ok());
@@ -148,7 +150,7 @@ impl Engine {
     ///
     /// # Errors
     /// If Docker does not answer or is in a Swarm already, or the managers refuse.
-    pub async fn enter_swarm(&self, token: &SecretText, managers: &[IpAddr], ip: IpAddr) -> Result<(), EngineError> {
+    pub async fn join_swarm(&self, token: &SecretText, managers: &[IpAddr], ip: IpAddr) -> Result<(), EngineError> {
         let managers = managers.iter().map(|manager| SocketAddr::new(*manager, SWARM_PORT).to_string());
         let request = SwarmJoinRequest {
             listen_addr: Some(LISTEN.to_owned()),
@@ -157,7 +159,7 @@ impl Engine {
             join_token: Some(token.expose().to_owned()),
             ..SwarmJoinRequest::default()
         };
-        self.ask(ENTRY_TIMEOUT, async |docker| docker.join_swarm(request).await).await
+        self.ask(JOIN_TIMEOUT, async |docker| docker.join_swarm(request).await).await
     }
 }
 
@@ -175,8 +177,10 @@ mod tests {
             swarm(r#"{"LocalNodeState":"pending","NodeID":"n","Error":"rpc error: code = Unknown desc = why"}"#),
             swarm(r#"{"LocalNodeState":"locked"}"#),
         ]);
-        let active = Part::Active { node: "n".into(), ip: Some([10, 0, 0, 1].into()), is_manager: true };
-        for expected in [Part::None, active, Part::Pending("why".to_owned()), Part::Locked] {
+        let active = SwarmMembership::Active { node: "n".into(), ip: Some([10, 0, 0, 1].into()), is_manager: true };
+        for expected in
+            [SwarmMembership::None, active, SwarmMembership::Pending("why".to_owned()), SwarmMembership::Locked]
+        {
             assert_eq!(fake.engine.part(QUERY_TIMEOUT).await.unwrap(), expected);
         }
     }
@@ -189,8 +193,8 @@ mod tests {
             reply(r#"{"DefaultAddrPool":["10.128.0.0/9"]}"#),
         ]);
         let pool: IpNet = "10.128.0.0/9".parse().unwrap();
-        fake.engine.begin_swarm([10, 0, 0, 1].into(), Some(pool)).await.unwrap();
-        fake.engine.begin_swarm([10, 0, 0, 1].into(), None).await.unwrap();
+        fake.engine.init_swarm([10, 0, 0, 1].into(), Some(pool)).await.unwrap();
+        fake.engine.init_swarm([10, 0, 0, 1].into(), None).await.unwrap();
         assert_eq!(fake.engine.overlay_pools().await.unwrap(), [pool]);
         let asked = fake.asked();
         let said = r#""DefaultAddrPool":["10.128.0.0/9"],"SubnetSize":24"#;
@@ -201,11 +205,11 @@ mod tests {
     async fn join_token_by_role_is_redacted_in_debug() {
         let swarm = || reply(r#"{"JoinTokens":{"Manager":"SWMTKN-m","Worker":"SWMTKN-w"}}"#);
         let fake = FakeEngine::with_replies(vec![swarm(), swarm(), reply("{}")]);
-        let token = fake.engine.entry_token(NodeRole::Manager).await.unwrap();
+        let token = fake.engine.join_token(NodeRole::Manager).await.unwrap();
         assert_eq!(token.expose(), "SWMTKN-m");
         assert!(!format!("{token:?}").contains("SWMTKN"));
-        assert_eq!(fake.engine.entry_token(NodeRole::Worker).await.unwrap().expose(), "SWMTKN-w");
-        fake.engine.entry_token(NodeRole::Worker).await.unwrap_err();
+        assert_eq!(fake.engine.join_token(NodeRole::Worker).await.unwrap().expose(), "SWMTKN-w");
+        fake.engine.join_token(NodeRole::Worker).await.unwrap_err();
     }
 
     #[tokio::test]
@@ -216,8 +220,8 @@ mod tests {
             reply(""),
             reply("{}"),
         ]);
-        fake.engine.change_entry_tokens(&BTreeSet::from([NodeRole::Manager])).await.unwrap();
-        fake.engine.change_entry_tokens(&BTreeSet::from([NodeRole::Worker])).await.unwrap_err();
+        fake.engine.rotate_join_tokens(&BTreeSet::from([NodeRole::Manager])).await.unwrap();
+        fake.engine.rotate_join_tokens(&BTreeSet::from([NodeRole::Worker])).await.unwrap_err();
         let asked = fake.asked();
         let (line, body) = asked[1].split_once(" {").unwrap();
         for part in ["/swarm/update?", "version=7", "rotateWorkerToken=false", "rotateManagerToken=true"] {
@@ -233,7 +237,7 @@ mod tests {
         let fake = FakeEngine::with_replies(vec![reply("")]);
         let managers = [[10, 0, 0, 1].into(), [10, 0, 0, 2].into()];
         let token = SecretText::new("SWMTKN-m".to_owned());
-        fake.engine.enter_swarm(&token, &managers, [10, 0, 0, 3].into()).await.unwrap();
+        fake.engine.join_swarm(&token, &managers, [10, 0, 0, 3].into()).await.unwrap();
         let asked = fake.asked();
         for part in ["/swarm/join", "10.0.0.1:2377", "10.0.0.2:2377", r#""AdvertiseAddr":"10.0.0.3""#, "SWMTKN-m"] {
             assert!(asked[0].contains(part), "{}", asked[0]);

@@ -25,7 +25,7 @@ const FINGERPRINT_DIGITS: usize = 20;
 /// Cluster ID that cannot be part of a name.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("invalid cluster ID \"{0}\": expected at most {MAX_UID_CHARS} letters, digits and hyphens")]
-pub struct UnfitUid(pub(crate) String);
+pub struct InvalidUid(pub(crate) String);
 
 /// The names of one cluster's configs.
 #[derive(Debug, Clone)]
@@ -35,11 +35,11 @@ pub(crate) struct Names {
 }
 
 impl Names {
-    pub(crate) fn of(uid: &ClusterUid) -> Result<Self, UnfitUid> {
+    pub(crate) fn of(uid: &ClusterUid) -> Result<Self, InvalidUid> {
         let text = uid.as_str();
         let fits = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
         if text.is_empty() || text.len() > MAX_UID_CHARS || !text.bytes().all(fits) {
-            return Err(UnfitUid(text.to_owned()));
+            return Err(InvalidUid(text.to_owned()));
         }
         Ok(Self { prefix: format!("kit-{text}-") })
     }
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_uid_of_which_no_name_can_be_made_is_refused() {
+    fn uid_that_is_invalid_in_names_is_refused() {
         for unfit in ["", "a b", "a/b", "a_b", &"x".repeat(37)] {
             assert!(Names::of(&unfit.into()).is_err(), "{unfit}");
         }

@@ -81,7 +81,7 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_says_whose_node_it_holds() {
+    fn node_id_is_read_from_the_disk() {
         let directory = tempfile::tempdir().unwrap();
         assert_eq!(node_on_disk(directory.path()).unwrap(), None);
         fs::create_dir_all(directory.path().join("swarm/certificates")).unwrap();
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_certificate_is_an_error_and_not_an_empty_disk() {
+    fn invalid_certificate_is_not_an_empty_disk() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(CERTIFICATE);
         fs::create_dir_all(path.parent().unwrap()).unwrap();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::Graph;
-use kit_model::{Address, BootDocument, BootFinding, BootId, ClusterUid, Policy, Spec};
+use kit_model::{Address, BootDocument, BootId, BootReport, ClusterUid, Policy, Spec};
 use kit_runtime::{
     Context, Controller, EventRecord, EventSink, Host, HostState, IfRunning, StateDirectory, SystemClock,
 };
@@ -55,7 +55,7 @@ impl Host for Machine {
         None
     }
 
-    async fn boot_findings(&self) -> Vec<(Address, BootFinding)> {
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
         Vec::new()
     }
 }

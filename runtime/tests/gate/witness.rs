@@ -10,7 +10,7 @@ use kit_conformance::SwarmWorld as _;
 use kit_graph::{Cluster, Graph, Group, Instance, Member, Population, Properties, Value};
 use kit_model::{Address, ClusterState, ClusterUid, CommitResult, Policy, RevisionId, SpecStore as _, StoreError};
 use kit_runtime::{Clock as _, SystemClock};
-use kit_swarm::{ManagerEngine, Part};
+use kit_swarm::{ManagerEngine, SwarmMembership};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -189,7 +189,8 @@ async fn watch_state(beside: ManagerEngine, seen: Arc<Mutex<BTreeMap<u64, Held>>
 async fn graph(lab: &Lab) -> Graph {
     let mut ips = BTreeMap::new();
     for (address, manager) in lab.managers() {
-        let Ok(Part::Active { ip: Some(ip), .. }) = manager.engine().part(Duration::from_secs(3)).await else {
+        let Ok(SwarmMembership::Active { ip: Some(ip), .. }) = manager.engine().part(Duration::from_secs(3)).await
+        else {
             panic!("{address}: no IP")
         };
         ips.insert(address.clone(), ip);

@@ -8,7 +8,7 @@ use kit_lang::KEYWORDS;
 
 use super::groups::{Allocation, Group, Role};
 use super::machines::Provider;
-use super::report::{Outcome, Place, Report};
+use super::report::{Outcome, Report, Section};
 
 /// Names that the file declares itself, and reserved names without a keyword.
 const TAKEN: [&str; 13] = [
@@ -55,7 +55,7 @@ pub(super) type Field = (&'static str, String);
 #[derive(Debug)]
 pub(super) struct Part {
     /// Groups of the document that it contains.
-    pub(super) places: Vec<Place>,
+    pub(super) places: Vec<Section>,
     pub(super) name: String,
     pub(super) role: Role,
     /// Fields that differ from the common machine.
@@ -87,7 +87,7 @@ pub(super) fn assemble(report: &mut Report, groups: Vec<Group>, name: Option<&st
         let why = "a cluster has one provider; create a separate file for this group";
         report.note(Outcome::NotConverted, &group.at, why);
     }
-    report.place = Place::Cluster;
+    report.place = Section::Cluster;
     let named = groups.iter().flat_map(|group| &group.machine.labels).find(|(name, _)| {
         ["infrakit.clustername", "infrakit.cluster.name"].contains(&name.to_ascii_lowercase().as_str())
     });
@@ -137,12 +137,12 @@ fn subnet(ips: &[Ipv4Addr], machines: u64) -> Ipv4Net {
 fn zone(report: &mut Report, groups: &[Group]) -> Option<String> {
     let mut zones = groups.iter().filter_map(|group| group.machine.zone.as_ref());
     let (zone, _) = zones.next()?;
-    report.place = Place::Network;
+    report.place = Section::Network;
     for (_, at) in zones.filter(|(other, _)| other != zone) {
         let why = format!("the network is in one zone, {zone}; another zone needs a component with its own network");
         report.note(Outcome::Changed, at, why);
     }
-    report.place = Place::Cluster;
+    report.place = Section::Cluster;
     Some(zone.clone())
 }
 
@@ -201,7 +201,7 @@ fn add_groups(report: &mut Report, cluster: &mut Cluster, groups: &[Group], used
             members,
         });
     }
-    report.place = Place::Cluster;
+    report.place = Section::Cluster;
 }
 
 /// Returns the members of a group. `before` is the number of managers in earlier groups.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::json::{Node, Object, Position, Value};
 use super::machines::{self, Machine};
-use super::report::{NO_EQUIVALENT, Outcome, Place, Report};
+use super::report::{NO_EQUIVALENT, Outcome, Report, Section};
 use crate::codes;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(super) struct Flavor {
 
 #[derive(Debug)]
 pub(super) struct Group {
-    pub(super) place: Place,
+    pub(super) place: Section,
     pub(super) id: String,
     pub(super) at: Position,
     pub(super) allocation: Allocation,
@@ -64,10 +64,10 @@ pub(super) fn read(report: &mut Report, document: Node) -> Vec<Group> {
     };
     let mut groups = Vec::new();
     for (number, node) in items.into_iter().enumerate() {
-        report.place = Place::Group(number);
+        report.place = Section::Group(number);
         groups.extend(group(report, node));
     }
-    report.place = Place::Cluster;
+    report.place = Section::Cluster;
     groups
 }
 

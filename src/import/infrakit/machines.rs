@@ -1,7 +1,7 @@
 //! Machines, as InfraKit's instance plugins describe them.
 
 use super::json::{Node, Object, Position};
-use super::report::{NO_EQUIVALENT, Outcome, Place, Report};
+use super::report::{NO_EQUIVALENT, Outcome, Report, Section};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Provider {
@@ -82,7 +82,7 @@ fn labels(report: &mut Report, node: Option<Node>, machine: &mut Machine) {
 }
 
 fn network(report: &mut Report, fields: &mut Object, names: &[&str]) {
-    let place = std::mem::replace(&mut report.place, Place::Network);
+    let place = std::mem::replace(&mut report.place, Section::Network);
     for name in names {
         report.note_field(fields, name, Outcome::Changed, OWN_NETWORK);
     }

@@ -26,7 +26,7 @@ pub(crate) enum Outcome {
 
 /// Part of the file that a note belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum Section {
     Cluster,
     Network,
     /// The group with this number in the document.
@@ -44,7 +44,7 @@ pub(crate) struct Note {
     /// Reason, and what to do.
     pub(crate) why: String,
     pub(super) start: u32,
-    pub(super) place: Place,
+    pub(super) place: Section,
 }
 
 /// Groups notes by their reason, in the order of their first note.
@@ -65,13 +65,13 @@ pub(super) struct Report {
     pub(super) errors: Vec<Diagnostic>,
     pub(super) notes: Vec<Note>,
     /// The place of the next notes.
-    pub(super) place: Place,
+    pub(super) place: Section,
     ids: BTreeMap<String, Span>,
 }
 
 impl Report {
     pub(super) const fn new() -> Self {
-        Self { errors: Vec::new(), notes: Vec::new(), place: Place::Cluster, ids: BTreeMap::new() }
+        Self { errors: Vec::new(), notes: Vec::new(), place: Section::Cluster, ids: BTreeMap::new() }
     }
 
     pub(super) fn error(&mut self, code: Code, at: &Position, message: String) {

@@ -3,7 +3,7 @@
 use super::cluster::{Cluster, Part, map, quoted};
 use super::groups::Role;
 use super::machines::Provider;
-use super::report::{Note, Outcome, Place, by_reason};
+use super::report::{Note, Outcome, Section, by_reason};
 
 pub(super) fn file(cluster: &Cluster, notes: &[Note], document: &str) -> String {
     let mut text = format!("## Imported from the InfraKit groups in {}.\n\n", one_line(document));
@@ -31,14 +31,14 @@ pub(super) fn file(cluster: &Cluster, notes: &[Note], document: &str) -> String 
     }
     let leader = cluster.groups.iter().find(|group| group.role == Role::Manager);
     // Groups that were not converted have their notes here.
-    let is_converted = |place: Place| cluster.groups.iter().any(|group| group.places.contains(&place));
-    text += &comments(notes, |place| place != Place::Network && !is_converted(place));
+    let is_converted = |place: Section| cluster.groups.iter().any(|group| group.places.contains(&place));
+    text += &comments(notes, |place| place != Section::Network && !is_converted(place));
     text += &format!("cluster {{\n  name = name\n  provider = {provider}.Provider {{ {} }}\n", region(cluster));
     if let Some(leader) = leader {
         text += &format!("  leader = {}\n", leader.name);
     }
     text += "}\n";
-    text += &comments(notes, |place| place == Place::Network);
+    text += &comments(notes, |place| place == Section::Network);
     text +=
         &format!("resource net = {provider}.Network {{\n  cidr = {}\n  subnet = {}\n", cluster.network, cluster.subnet);
     if let Some(zone) = &cluster.zone {
@@ -125,7 +125,7 @@ fn group(part: &Part) -> String {
 }
 
 /// Formats the notes of some places as comments, after an empty line.
-fn comments(notes: &[Note], is_here: impl Fn(Place) -> bool) -> String {
+fn comments(notes: &[Note], is_here: impl Fn(Section) -> bool) -> String {
     let mut text = "\n".to_owned();
     for (outcome, title) in [(Outcome::NotConverted, "Not converted"), (Outcome::Changed, "Changed")] {
         let reasons = by_reason(notes.iter().filter(|note| note.outcome == outcome && is_here(note.place)));

@@ -2,7 +2,7 @@
 
 use kit_lang::{Diagnostic, Span};
 
-use super::super::{Evaluator, Leads, Mode};
+use super::super::{Evaluator, LeaderGroup, Mode};
 use super::Expanded;
 use crate::codes;
 use crate::hir::{Expr, Item};
@@ -65,12 +65,12 @@ impl Evaluator<'_> {
                     let origin = Origin::expr(0, *value);
                     if let Data::Resource(group) = found.data {
                         expanded.leader = Some(group.def);
-                        self.leads = Leads::Group(group.def, origin);
+                        self.leads = LeaderGroup::Group(group.def, origin);
                     } else if let Expr::Str(name) = program.expr(0, *value)
                         && let Some(group) = program.group_named(0, name)
                     {
                         // The quotes are an error, but the group is known.
-                        self.leads = Leads::Group(group, origin);
+                        self.leads = LeaderGroup::Group(group, origin);
                     }
                 }
                 _ => has_errors = true,
@@ -80,7 +80,7 @@ impl Evaluator<'_> {
             return expanded;
         }
         if !has_leader {
-            self.leads = Leads::None;
+            self.leads = LeaderGroup::None;
         }
         let missing = [("name", expanded.name.is_none()), ("provider", expanded.provider.is_none())];
         for (field, _) in missing.into_iter().filter(|(_, is_missing)| *is_missing) {

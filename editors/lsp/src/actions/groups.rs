@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use ipnet::IpNet;
-use kit_compiler::GroupSeen;
+use kit_compiler::GroupDescription;
 use kit_lang::Severity;
 use kit_lang::ast::{self, AstNode as _};
 use lsp_types::CodeActionKind;
@@ -33,7 +33,7 @@ fn member_at(view: &View, at: u32) -> Option<ast::Member> {
     view.token_at(at)?.parent_ancestors().find_map(ast::Member::cast)
 }
 
-fn group_of(view: &View, member: &ast::Member) -> Option<GroupSeen> {
+fn group_of(view: &View, member: &ast::Member) -> Option<GroupDescription> {
     let group = member.syntax().ancestors().find_map(ast::Group::cast)?;
     let name = group.name()?.token().text_range();
     let span = view.span(name.start().into(), name.end().into());
@@ -46,7 +46,7 @@ fn field(member: &ast::Member, name: &str) -> Option<ast::Field> {
 
 /// Assigns the next free IP of the group's network. Each candidate is checked by the compiler, which knows the reserved
 /// addresses.
-fn next_ip(state: &mut State, view: &View, member: &ast::Member, group: &GroupSeen) -> Option<Action> {
+fn next_ip(state: &mut State, view: &View, member: &ast::Member, group: &GroupDescription) -> Option<Action> {
     let network = group.networks.first()?;
     let groups = view.index()?.groups();
     let used: BTreeSet<IpAddr> =
@@ -84,7 +84,7 @@ fn hosts_behind(network: &IpNet, last: Option<IpAddr>) -> Vec<IpAddr> {
 }
 
 /// Adds a volume to a member without one, copied from another member of the group if possible.
-fn volume(state: &mut State, view: &View, member: &ast::Member, group: &GroupSeen) -> Option<Action> {
+fn volume(state: &mut State, view: &View, member: &ast::Member, group: &GroupDescription) -> Option<Action> {
     if field(member, "volume").is_some() {
         return None;
     }

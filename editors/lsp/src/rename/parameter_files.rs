@@ -12,7 +12,7 @@ use lsp_types::{TextEdit, Url};
 use crate::program::Program;
 use crate::state::State;
 use crate::text::Encoding;
-use crate::workspace::{Place, programs};
+use crate::workspace::{DeclarationSite, programs};
 
 /// Maximum size of a JSON or TOML file that is searched for parameters. Larger files are usually generated.
 const MAX_BYTES: u64 = 64 << 10;
@@ -28,7 +28,7 @@ pub(super) struct ParameterFiles {
 }
 
 /// Searches all parameter files for the parameter declared at `place`.
-pub(super) fn rename(state: &mut State, place: &Place, old: &str, new: &str) -> ParameterFiles {
+pub(super) fn rename(state: &mut State, place: &DeclarationSite, old: &str, new: &str) -> ParameterFiles {
     let encoding = state.encoding;
     let all = programs(state);
     // Parameters of a component are set in its constructor, not in files.
@@ -64,7 +64,7 @@ pub(super) fn rename(state: &mut State, place: &Place, old: &str, new: &str) -> 
 }
 
 /// Returns true if the declaration is a top-level parameter.
-fn is_of_file(all: &[Rc<Program>], place: &Place) -> bool {
+fn is_of_file(all: &[Rc<Program>], place: &DeclarationSite) -> bool {
     let Some(program) = all.iter().find(|program| program.urls.get(&program.subject) == Some(&place.url)) else {
         return false;
     };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Address, Approval, Availability, Batch, BootFinding, Condition, GroupSpec, Inventory, Machine, MachineState,
+    Address, Approval, Availability, Batch, BootReport, Condition, GroupSpec, Inventory, Machine, MachineState,
     OperationKind, RevisionId, Role, Spec, Token,
 };
 
@@ -40,7 +40,7 @@ impl<'s> Planner<'s> {
 
     /// True if a spot worker reported a rebalance recommendation. Nothing confirms the report, so it only starts an update, within the group's budget.
     fn must_rebalance(&self, it: &MemberContext<'s>) -> bool {
-        let Some(BootFinding::Rebalance(generation)) = self.input.reconcile_state.finding(&it.address) else {
+        let Some(BootReport::Rebalance(generation)) = self.input.reconcile_state.finding(&it.address) else {
             return false;
         };
         it.group.role == Role::Worker
@@ -206,7 +206,7 @@ impl<'s> Planner<'s> {
         self.report(&group_address, result);
         let missing = (group.count - healthy) as usize;
         if missing > MAX_REPORTED_SLOTS {
-            self.wait(Some(&group_address), Condition::CreatingNodes { whole: healthy, of: group.count });
+            self.wait(Some(&group_address), Condition::CreatingNodes { healthy, of: group.count });
         }
 
         if outdated.is_empty() {

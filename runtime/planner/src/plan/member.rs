@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, Availability, BootFinding, Condition, Generation, GroupSpec, HostProblem, MEMBER_LABEL,
+    Action, Address, Approval, Availability, BootReport, Condition, Generation, GroupSpec, HostProblem, MEMBER_LABEL,
     Machine, MachineId, MachineRequest, MachineState, Node, NodeRole, NodeState, Operation, OperationKind, RevisionId,
     Role, ServiceStage, SnapshotId, Token, Volume,
 };
@@ -337,7 +337,7 @@ impl<'s> Planner<'s> {
         let has_reported = node.is_some() || health == NodeHealth::Down;
         if let Some(loss) = self.lost_state(it, operation, machine, node) {
             return match self.input.reconcile_state.finding(address) {
-                Some(BootFinding::DockerFails(_)) => self.replace_image(it, operation, machine, loss),
+                Some(BootReport::DockerFails(_)) => self.replace_image(it, operation, machine, loss),
                 _ => self.replace_lost_state(it, machine, loss),
             };
         }
@@ -436,9 +436,9 @@ impl<'s> Planner<'s> {
         });
         let had_state = it.observed.volume().is_some_and(|volume| volume.formed) && !is_rejoining;
         let (why, keeps_disk) = match self.input.reconcile_state.finding(&it.address)? {
-            BootFinding::NewNode(found) if had_state => (found.to_string(), true),
-            BootFinding::DockerFails(why) if had_state => (format!("Docker fails at every start: {why}"), true),
-            BootFinding::Refused(why) => (why.clone(), false),
+            BootReport::NewNode(found) if had_state => (found.to_string(), true),
+            BootReport::DockerFails(why) if had_state => (format!("Docker fails at every start: {why}"), true),
+            BootReport::Refused(why) => (why.clone(), false),
             _ => return None,
         };
         Some(Condition::NewNode { node: node.map(|node| node.id.clone()), why, keeps_disk })

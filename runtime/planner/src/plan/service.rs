@@ -6,8 +6,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, BootFinding, ClusterState, Condition, Generation, GroupSpec, Machine, Membership, Operation,
-    OperationKind, ServiceMember, ServiceReport, ServiceStage, Spec,
+    Address, BootReport, ClusterState, Condition, Generation, GroupSpec, Machine, Membership, Operation, OperationKind,
+    ServiceMember, ServiceReport, ServiceStage, Spec,
 };
 
 use super::{MemberContext, Planner, RESERVED_FOR_MANAGERS, StepResult};
@@ -44,7 +44,7 @@ pub fn membership(
 pub fn memberships(
     state: &ClusterState,
     spec: &Spec,
-    findings: &[(Address, BootFinding)],
+    findings: &[(Address, BootReport)],
 ) -> BTreeMap<Address, Membership> {
     let services = service_reports(findings);
     let of = |address: &Address| Some((address.clone(), membership(state, spec, &services, address)?));
@@ -53,9 +53,9 @@ pub fn memberships(
 
 /// Returns the reports about stateful services.
 #[must_use]
-pub fn service_reports(findings: &[(Address, BootFinding)]) -> BTreeMap<Address, ServiceReport> {
-    let report = |(address, found): &(Address, BootFinding)| match found {
-        BootFinding::Service(report) => Some((address.clone(), report.clone())),
+pub fn service_reports(findings: &[(Address, BootReport)]) -> BTreeMap<Address, ServiceReport> {
+    let report = |(address, found): &(Address, BootReport)| match found {
+        BootReport::Service(report) => Some((address.clone(), report.clone())),
         _ => None,
     };
     findings.iter().filter_map(report).collect()

@@ -51,7 +51,7 @@ impl Reconciler {
         let (Some(hook), Some(answers)) = (self.hooks.remove(&id), &mut self.reconcile_state) else { return };
         let wanted = |answers: &ReconcileState| Some(answers.hook_answer(&hook.group, &hook.revision)?.wanted.clone());
         let before = wanted(answers);
-        answers.hear_hook(&hook.group, hook.revision.clone(), hook.count, value, now);
+        answers.record_hook_answer(&hook.group, hook.revision.clone(), hook.count, value, now);
         if wanted(answers) != before {
             self.observe_in(0, now);
         }

@@ -75,7 +75,8 @@ pub struct MemberStatus {
     /// Node and its state.
     pub node: Option<(NodeId, NodeState)>,
     /// True if the member is healthy.
-    pub whole: bool,
+    #[serde(rename = "whole")]
+    pub healthy: bool,
     /// Open operation.
     pub operation: Option<OperationKind>,
     /// Condition that it waits for.
@@ -88,7 +89,8 @@ pub struct GroupStatus {
     /// Number of wanted members.
     pub count: u32,
     /// Number of healthy members.
-    pub whole: u32,
+    #[serde(rename = "whole")]
+    pub healthy: u32,
     /// Last answer of its autoscaling hook.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wanted: Option<u32>,
@@ -129,10 +131,10 @@ impl Reconciler {
         let observed = ObservedState::new(spec, inventory, self.last.swarm.as_deref().unwrap_or(&nothing));
         for group in spec.groups.values() {
             let healthy = group.addresses().filter(|address| observed.is_healthy(address)).count();
-            let whole = u32::try_from(healthy).unwrap_or(u32::MAX);
+            let healthy = u32::try_from(healthy).unwrap_or(u32::MAX);
             let answer = self.reconcile_state.as_ref().and_then(|it| it.hook_answer(&group.name, &spec.revision));
             let wanted = answer.and_then(|answer| answer.wanted.clone().ok());
-            status.groups.insert(group.name.clone(), GroupStatus { count: group.count, whole, wanted });
+            status.groups.insert(group.name.clone(), GroupStatus { count: group.count, healthy, wanted });
         }
         for (address, member) in &spec.members {
             let seen = observed.member(address);
@@ -144,7 +146,7 @@ impl Reconciler {
                 machine: machine.map(|machine| (machine.id.clone(), machine.state)),
                 volume: seen.volume().map(|volume| volume.id.clone()),
                 node: node.map(|node| (node.id.clone(), node.state)),
-                whole: observed.is_healthy(address),
+                healthy: observed.is_healthy(address),
                 operation: state.operations.get(address).map(|operation| operation.kind),
                 waits: waits.map(|one| one.reason.clone()),
             };

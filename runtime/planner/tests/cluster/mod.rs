@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootFinding, BootId, Claim, ClusterState,
+    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootReport, Claim, ClusterState,
     ClusterUid, ContentHash, ControllerIdentity, Epoch, Failures, Generation, GroupSpec, HostProblem, Inventory,
     LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec,
     NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind, OwnershipTags, Plan, Policy,
@@ -31,7 +31,7 @@ pub struct TestCluster {
     pub state: ClusterState,
     pub me: ControllerIdentity,
     pub policy: Policy,
-    pub findings: Vec<(Address, BootFinding)>,
+    pub findings: Vec<(Address, BootReport)>,
     /// Last answer of the hook of `workers`: its revision, the count that it saw, its value and its time in seconds.
     pub hook: Option<(RevisionId, u32, Result<String, String>, u64)>,
     /// Times of observations in seconds. The last one is that of the plan.
@@ -506,7 +506,7 @@ impl TestCluster {
             }
             "rebalance" => {
                 let generation = Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(0));
-                self.findings.push((address(1), BootFinding::Rebalance(generation)));
+                self.findings.push((address(1), BootReport::Rebalance(generation)));
             }
             "targets" => {
                 let target =
@@ -557,9 +557,9 @@ impl TestCluster {
             }
             "docker-fails" => {
                 let why = "panic: tocommit(9) is out of range".to_owned();
-                self.findings.push((address(1), BootFinding::DockerFails(why)));
+                self.findings.push((address(1), BootReport::DockerFails(why)));
             }
-            "new-node" => self.findings.push((address(1), BootFinding::NewNode(NewNodeReason::NoState))),
+            "new-node" => self.findings.push((address(1), BootReport::NewNode(NewNodeReason::NoState))),
             "before" => self.earlier = Some((self.inventory.clone(), self.swarm.clone())),
             "observations" => self.observations = words[1..].iter().map(|word| word.parse().unwrap_or(0)).collect(),
             other => panic!("unknown command \"{other}\" in: {line}"),
@@ -589,13 +589,13 @@ impl TestCluster {
                     _ => (&mut inventory, &self.swarm),
                 };
                 seen.at = now;
-                reconcile_state.hear_boots(&self.findings);
+                reconcile_state.record_boot_reports(&self.findings);
                 reconcile_state.observe(spec, seen, swarm, &self.state, now, &self.policy);
             }
             next = *observation;
         }
         if let Some((revision, count, value, seconds)) = self.hook.clone() {
-            reconcile_state.hear_hook("workers", revision, count, value, at(seconds));
+            reconcile_state.record_hook_answer("workers", revision, count, value, at(seconds));
         }
         (reconcile_state, inventory, now)
     }

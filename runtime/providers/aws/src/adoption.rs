@@ -15,15 +15,15 @@ use crate::listing::filter;
 use crate::provider::{Admitted, send_request};
 use crate::references::text;
 use crate::subnets::{Declared, declared};
-use crate::tags::{self, ResourceMark, Tags};
+use crate::tags::{self, ResourceTag, Tags};
 use crate::volumes;
-use machine::Place;
+use machine::AdoptionTarget;
 
 /// EC2 IDs of resources to adopt, by their address in the file. A machine or volume has the address of its member.
 pub type Adoptions = BTreeMap<Address, String>;
 
 /// Inputs of an adoption.
-pub(crate) struct Adopting<'a> {
+pub(crate) struct AdoptionInput<'a> {
     pub(crate) connection: &'a Connection,
     /// The cluster's ID, if it exists.
     pub(crate) uid: Option<&'a ClusterUid>,
@@ -57,28 +57,28 @@ use only;
 /// Prefix of the IDs of instances.
 const INSTANCE: &str = "i-";
 
-impl<'s> Adopting<'s> {
+impl<'s> AdoptionInput<'s> {
     /// Checks that the resource `id` matches `address`, and describes it for the operator.
     pub(crate) async fn observe(&self, address: &'s Address, id: &str) -> Result<String, ProviderError> {
         if let Some(resource) = self.spec.resources.iter().find(|resource| resource.address == *address) {
-            return self.look_at_resource(resource, id).await;
+            return self.check_resource(resource, id).await;
         }
         let place = self.place_of(address)?;
         if id.starts_with(INSTANCE) {
-            return Ok(self.look_at_machine(&place, id).await?.0);
+            return Ok(self.check_machine(&place, id).await?.0);
         }
         match place.volume {
-            Some(fields) => self.look_at_volume(&place, fields, id, None).await,
+            Some(fields) => self.check_volume(&place, fields, id, None).await,
             None => Err(failed("NoSuchAddress", format!("{address} has no volume in the file"))),
         }
     }
 
-    fn place_of(&self, address: &'s Address) -> Result<Place<'s>, ProviderError> {
+    fn place_of(&self, address: &'s Address) -> Result<AdoptionTarget<'s>, ProviderError> {
         let none = || failed("NoSuchAddress", format!("the file has no resource, member or slot {address}"));
         self.place(address).ok_or_else(none)
     }
 
-    async fn look_at_resource(&self, resource: &ResourceSpec, id: &str) -> Result<String, ProviderError> {
+    async fn check_resource(&self, resource: &ResourceSpec, id: &str) -> Result<String, ProviderError> {
         let (address, fields) = (&resource.address, &resource.instance.properties);
         let ec2 = &self.connection.asks;
         let cidr = text(fields, "cidr").unwrap_or_default();
@@ -104,7 +104,7 @@ impl<'s> Adopting<'s> {
                 if let Some(wants) = text(fields, "zone").filter(|wants| *wants != zone) {
                     return Err(otherwise(id, zone, address, wants));
                 }
-                self.lies_in(id, subnet.vpc_id().unwrap_or_default(), address, fields)?;
+                self.check_vpc(id, subnet.vpc_id().unwrap_or_default(), address, fields)?;
                 self.follows_no_table(id).await?;
                 Ok(format!("subnet {has} in {zone}"))
             }
@@ -113,7 +113,7 @@ impl<'s> Adopting<'s> {
                 let gateway = only!(asked, internet_gateways, id, "internet gateway");
                 self.is_free(id, address, gateway.tags())?;
                 let vpc = gateway.attachments().first().and_then(|attachment| attachment.vpc_id()).unwrap_or("no VPC");
-                self.lies_in(id, vpc, address, fields)?;
+                self.check_vpc(id, vpc, address, fields)?;
                 Ok(format!("internet gateway of {vpc}"))
             }
             other => Err(failed(
@@ -124,9 +124,9 @@ impl<'s> Adopting<'s> {
     }
 
     /// Checks that a volume matches its member, and describes it. It may be attached to `along`, the machine that is adopted with it.
-    async fn look_at_volume(
+    async fn check_volume(
         &self,
-        place: &Place<'_>,
+        place: &AdoptionTarget<'_>,
         fields: &Properties,
         id: &str,
         along: Option<&str>,
@@ -164,7 +164,7 @@ impl<'s> Adopting<'s> {
     }
 
     /// Returns the availability zone of a member's machine: that of its subnet if it exists, or else the one in the file.
-    async fn zone_of(&self, place: &Place<'_>) -> Result<Option<String>, ProviderError> {
+    async fn zone_of(&self, place: &AdoptionTarget<'_>) -> Result<Option<String>, ProviderError> {
         let id = match declared(self.spec, &place.machine.properties, place.ip) {
             None => return Ok(None),
             Some(Declared::Existing(id)) => id,
@@ -182,7 +182,7 @@ impl<'s> Adopting<'s> {
     }
 
     /// Checks that a resource is in the VPC of the file.
-    fn lies_in(&self, id: &str, vpc: &str, address: &Address, fields: &Properties) -> Result<(), ProviderError> {
+    fn check_vpc(&self, id: &str, vpc: &str, address: &Address, fields: &Properties) -> Result<(), ProviderError> {
         let Some(Value::Ref(described)) = fields.get("vpc") else { return Ok(()) };
         let described = Address::from(described.as_str());
         match self.id_of(&described) {
@@ -243,8 +243,8 @@ impl<'s> Adopting<'s> {
             (None, _) => Ok(()),
             (Some(cluster), Some(at)) if cluster == self.cluster && at == address.as_str() => {
                 // Created by Kit, or a volume that already had the state of a node.
-                let is_made = tags.contains_key(tags::READY) && !tags.contains_key(tags::ADOPTED);
-                if is_made || tags.contains_key(tags::FORMED) || tags.contains_key(tags::RETIRED) {
+                let was_created = tags.contains_key(tags::READY) && !tags.contains_key(tags::ADOPTED);
+                if was_created || tags.contains_key(tags::FORMED) || tags.contains_key(tags::RETIRED) {
                     return Err(failed(
                         "AdoptedAlready",
                         format!("{id} already belongs to the cluster as {at}: do not adopt it"),
@@ -263,7 +263,7 @@ impl<'s> Adopting<'s> {
     pub(crate) async fn adopt(&self, uid: &ClusterUid, address: &'s Address, id: &str) -> Result<(), ProviderError> {
         if let Some(resource) = self.spec.resources.iter().find(|resource| resource.address == *address) {
             let token = Token::of_generation(uid, address, Generation(0));
-            let mark = ResourceMark { address: address.clone(), content: resource.content.clone(), token };
+            let mark = ResourceTag { address: address.clone(), content: resource.content.clone(), token };
             let value = mark
                 .value(uid)
                 .ok_or_else(|| failed("AddressTooLong", format!("address {address} is too long for an EC2 tag")))?;
@@ -275,7 +275,7 @@ impl<'s> Adopting<'s> {
         let place = self.place_of(address)?;
         let machine = id.starts_with(INSTANCE).then_some(id);
         let volume = match machine {
-            Some(machine) => self.look_at_machine(&place, machine).await?.1,
+            Some(machine) => self.check_machine(&place, machine).await?.1,
             None => Some(id.to_owned()),
         };
         // The volume first: a machine of the cluster without a volume would get a new one.

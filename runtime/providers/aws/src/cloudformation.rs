@@ -14,7 +14,7 @@ use crate::references::{list, of_network, security_groups};
 use crate::resources::ESP;
 use crate::stack_parameters::StackParameter;
 use crate::subnets::{Declared, declared};
-use crate::tags::{self, ResourceMark};
+use crate::tags::{self, ResourceTag};
 use crate::userdata::{MAX_BYTES, Program, UserData};
 use crate::{cluster_claim, policy, volumes};
 
@@ -162,7 +162,7 @@ impl Stack<'_> {
         resources: &mut Resources,
     ) -> Result<(), String> {
         let id = logical(address.as_str());
-        let mark = ResourceMark {
+        let mark = ResourceTag {
             address: address.clone(),
             content: content.clone(),
             token: Token::of_generation(self.uid, address, Generation(0)),
@@ -231,7 +231,7 @@ impl Stack<'_> {
                 });
                 let given = json!({ "AllocationId": text("elastic_ip"), "NetworkInterfaceId": { "Ref": id } });
                 let mut given = retained("AWS::EC2::EIPAssociation", given);
-                given["DependsOn"] = ways_out(resources).into();
+                given["DependsOn"] = internet_dependencies(resources).into();
                 resources.insert(format!("{id}ElasticIp"), given);
                 resources.insert(id, retained("AWS::EC2::NetworkInterface", interface));
             }
@@ -387,9 +387,9 @@ impl Stack<'_> {
         }
         let mut made = retained("AWS::EC2::Instance", instance);
         // The first manager creates the others. It needs a route to the internet.
-        let ways_out = ways_out(resources);
-        if !ways_out.is_empty() {
-            made["DependsOn"] = ways_out.into();
+        let internet_dependencies = internet_dependencies(resources);
+        if !internet_dependencies.is_empty() {
+            made["DependsOn"] = internet_dependencies.into();
         }
         resources.insert("Seed".to_owned(), made);
         let attached =
@@ -410,7 +410,7 @@ fn groups_of(fields: &Properties) -> Result<Vec<Value>, String> {
 }
 
 /// Returns the resources that a machine needs to reach the internet: routes and Elastic IPs.
-fn ways_out(resources: &Resources) -> Vec<String> {
+fn internet_dependencies(resources: &Resources) -> Vec<String> {
     resources.keys().filter(|name| name.contains("Route") || name.ends_with("ElasticIp")).cloned().collect()
 }
 
@@ -464,7 +464,7 @@ pub(crate) fn logical(address: &str) -> String {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_place_of_the_serial_is_as_long_as_a_serial() {
+    fn serial_placeholder_has_the_length_of_a_serial() {
         assert_eq!(super::SERIAL.len(), crate::volumes::serial("vol-0123456789abcdef0").len());
     }
 

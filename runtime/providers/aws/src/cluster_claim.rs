@@ -52,7 +52,7 @@ fn conflict(why: String) -> ProviderError {
     failed("AnchorConflict", why)
 }
 
-fn not_made_by_kit(role: &str, cluster: &str) -> ProviderError {
+fn unmanaged_role(role: &str, cluster: &str) -> ProviderError {
     conflict(format!(
         "IAM role {role} exists, but Kit did not create it for the cluster {cluster}; choose another name for the cluster"
     ))
@@ -137,10 +137,10 @@ impl Connection {
         let tags = answer.role.and_then(|role| role.tags).unwrap_or_default();
         let text = |key: &str| tags.iter().find(|tag| tag.key == key).map(|tag| tag.value.as_str());
         let (Some(of), Some(uid)) = (text(tags::CLUSTER), text(tags::UID)) else {
-            return Err(not_made_by_kit(&name, cluster));
+            return Err(unmanaged_role(&name, cluster));
         };
         if of != cluster {
-            return Err(not_made_by_kit(&name, cluster));
+            return Err(unmanaged_role(&name, cluster));
         }
         match text(tags::REGION) {
             Some(region) if region == self.region => Ok(Some(ClusterClaim { uid: ClusterUid::from(uid) })),
@@ -238,7 +238,7 @@ impl Connection {
         types.extend(has.as_ref().map(policy::types_allowed).unwrap_or_default());
         types.extend(self.types_in_use(&cluster_claim.uid).await.map_err(Failure::into_provider)?);
         let wanted = policy::managers(spec, &self.region, &types);
-        if has.as_ref().is_some_and(|has| policy::says_all(has, &wanted)) {
+        if has.as_ref().is_some_and(|has| policy::allows_all(has, &wanted)) {
             return Ok(is_limited.then(|| format!("IAM role {name}")));
         }
         let policy = policy::completed(has, wanted).to_string();

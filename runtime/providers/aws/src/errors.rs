@@ -7,7 +7,7 @@ use kit_model::{CallError, ErrorClass, Outcome, ProviderError};
 
 /// Meaning of an error code for the call that got it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Meaning {
+pub enum ErrorMeaning {
     /// The call had no effect and never will. The class says how to retry.
     Refused(ErrorClass),
     /// Nothing to do: another call, or an earlier attempt of this one, did it already.
@@ -16,7 +16,7 @@ pub enum Meaning {
     Unknown,
 }
 
-use Meaning::{AlreadySo, Refused, Unknown};
+use ErrorMeaning::{AlreadySo, Refused, Unknown};
 
 /// Page of the AWS documentation that describes a code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub enum Source {
 }
 
 /// Error codes, in order of meaning. Each code occurs once.
-pub const CODES: &[(&str, Meaning, Source)] = &[
+pub const CODES: &[(&str, ErrorMeaning, Source)] = &[
     // Retried later: EC2 did not process the call.
     ("RequestLimitExceeded", Refused(ErrorClass::Throttled), Source::Throttling),
     ("Throttling", Refused(ErrorClass::Throttled), Source::Iam),
@@ -123,7 +123,7 @@ pub const CODES: &[(&str, Meaning, Source)] = &[
 
 /// Returns the meaning of a code with this HTTP status and message.
 #[must_use]
-pub fn meaning_of(code: &str, status: u16, message: &str) -> Meaning {
+pub fn meaning_of(code: &str, status: u16, message: &str) -> ErrorMeaning {
     // EC2 does not know a new instance profile at once, and has no code of its own for that.
     if code == "InvalidParameterValue" && message.contains("IAM Instance Profile") {
         return Refused(ErrorClass::NotYet);
@@ -136,7 +136,7 @@ pub fn meaning_of(code: &str, status: u16, message: &str) -> Meaning {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {
     /// AWS answered with an error.
-    Answered { code: String, message: String, meaning: Meaning },
+    Answered { code: String, message: String, meaning: ErrorMeaning },
     /// No answer, or an unreadable one.
     Silent(String),
 }
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn a_strange_code_is_fatal_only_where_the_call_was_refused() {
+    fn unknown_code_is_fatal_only_for_refused_calls() {
         assert_eq!(meaning_of("NeverHeardOf", 400, ""), Refused(ErrorClass::Fatal));
         assert_eq!(meaning_of("NeverHeardOf", 500, ""), Unknown);
         assert_eq!(meaning_of("RequestLimitExceeded", 503, ""), Refused(ErrorClass::Throttled));

@@ -31,7 +31,7 @@ mod volumes;
 
 pub use adoption::Adoptions;
 pub use cloudformation::Stack;
-pub use errors::{CODES, Meaning, Source, meaning_of};
+pub use errors::{CODES, ErrorMeaning, Source, meaning_of};
 pub use instance::rebalance_recommendation;
 pub use metadata::AwsSource;
 pub use policy::{of_administrator, of_importer, of_managers, of_operator};

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::connection::Connection;
 use crate::errors::Failure;
-use crate::tags::{self, ResourceMark};
+use crate::tags::{self, ResourceTag};
 
 /// Size of a page: the maximum of EC2.
 pub(crate) const PAGE: i32 = 1000;
@@ -29,7 +29,7 @@ const VPC: &str = "vpc-";
 #[derive(Debug, Clone)]
 pub(crate) struct Resource {
     pub(crate) id: String,
-    pub(crate) mark: ResourceMark,
+    pub(crate) mark: ResourceTag,
     pub(crate) ready: bool,
     /// True if it existed before the cluster.
     pub(crate) adopted: bool,
@@ -159,7 +159,7 @@ impl Connection {
                     adopted.insert(id);
                 } else if key == tags::LOAD_BALANCER && value == uid.as_str() {
                     balancers.insert(id);
-                } else if let Some(mark) = ResourceMark::read(&value, uid) {
+                } else if let Some(mark) = ResourceTag::read(&value, uid) {
                     ownership.insert(id, mark);
                 }
             }
@@ -202,7 +202,7 @@ impl Connection {
                     // Created with a machine, or declared. A declared one has the address even without a machine.
                     let ours = of.is_some_and(|id| instances.contains_key(id))
                         || tags.get(tags::UID).is_some_and(|of| of == uid.as_str())
-                        || tags.get(tags::RESOURCE).is_some_and(|mark| ResourceMark::read(mark, uid).is_some());
+                        || tags.get(tags::RESOURCE).is_some_and(|mark| ResourceTag::read(mark, uid).is_some());
                     if !ours {
                         unmanaged.extend(
                             held_by(&interface, some).map(|ip| UnmanagedResource { ip, what: what(&interface) }),
@@ -344,7 +344,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_ec2_does_not_say_is_unknown_and_never_gone() {
+    fn missing_state_is_unknown_not_terminated() {
         assert_eq!(state(Some(&InstanceStateName::from("hibernating"))), MachineState::Unknown);
         assert_eq!(state(None), MachineState::Unknown);
         assert_eq!(state(Some(&InstanceStateName::Terminated)), MachineState::Terminated);
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_over_needs_no_marks_and_all_else_is_named_by_its_id() {
+    fn missing_tags_are_reported_unless_terminated() {
         let only_uid = || Some(vec![tags::tag(tags::UID, "u")]);
         let instance = |id: &str, state: InstanceStateName| {
             let state = ec2::InstanceState::builder().name(state).build();

@@ -26,11 +26,11 @@ use crate::errors::{Failure, refused};
 use crate::listing::filter;
 use crate::policy::types_of;
 use crate::provider::{Admitted, done, send_request};
-use crate::references::{Attempt, Known, int, of_network, text};
+use crate::references::{Attempt, IdCache, int, of_network, text};
 use crate::subnets::{Subnet, rotate};
-use crate::tags::{self, ResourceMark};
+use crate::tags::{self, ResourceTag};
 use crate::userdata::{Program, UserData};
-use crate::volumes::{self, OfMember};
+use crate::volumes::{self, MemberVolume};
 
 /// The resource type of machines.
 const MACHINE: &str = "aws.Machine";
@@ -44,7 +44,7 @@ const HOP_LIMIT: i32 = 1;
 /// Inputs for creating a machine.
 pub(crate) struct Creation<'a> {
     pub(crate) connection: &'a Connection,
-    pub(crate) known: &'a Known,
+    pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
     pub(crate) uid: &'a ClusterUid,
     pub(crate) request: &'a MachineRequest,
@@ -63,13 +63,17 @@ pub(crate) struct Creation<'a> {
 ///
 /// # Errors
 /// If it is too long; the reason.
-pub(crate) fn can_be_told(
+pub(crate) fn check_user_data_size(
     request: &MachineRequest,
     revision: Option<&[u8]>,
     release: Option<&Program>,
 ) -> Result<(), String> {
-    let volume =
-        |name| OfMember { id: any_id("vol", name).as_str().into(), bytes: u64::MAX, formed: true, zone: String::new() };
+    let volume = |name| MemberVolume {
+        id: any_id("vol", name).as_str().into(),
+        bytes: u64::MAX,
+        formed: true,
+        zone: String::new(),
+    };
     let boot = boot_document(request, request.boot.has_volume.then(|| volume("own")), Some(volume("data")));
     let setup = match request.machine.properties.get("setup") {
         Some(Value::Script(script)) => {
@@ -87,9 +91,9 @@ pub(crate) fn can_be_told(
 }
 
 /// Returns the boot document with the fields that the provider adds.
-fn boot_document(request: &MachineRequest, volume: Option<OfMember>, data: Option<OfMember>) -> BootDocument {
+fn boot_document(request: &MachineRequest, volume: Option<MemberVolume>, data: Option<MemberVolume>) -> BootDocument {
     let machine = &request.machine.properties;
-    let disk = |volume: OfMember, device: &str| BootDisk {
+    let disk = |volume: MemberVolume, device: &str| BootDisk {
         serial: volumes::serial(volume.id.as_str()),
         device: Some(device.to_owned()),
         bytes: Some(volume.bytes),
@@ -233,7 +237,7 @@ impl Creation<'_> {
 
     /// Returns the network interface of the launch: the declared one, which outlives the machine, or a new one. A machine is in the zone of its
     /// `volume`.
-    async fn interface(&self, volume: Option<&OfMember>) -> Result<Interface, Outcome> {
+    async fn interface(&self, volume: Option<&MemberVolume>) -> Result<Interface, Outcome> {
         let machine = &self.request.machine.properties;
         if let declared @ Some(Value::Ref(_)) = machine.get("interface") {
             return Ok(Interface::Declared(self.known.id(self.connection, self.uid, declared, "interface").await?));
@@ -273,7 +277,9 @@ impl Creation<'_> {
         let varies = has_others || chooses_ip;
         let mut attempt = match self.known.asked(token) {
             Some(attempt) => attempt,
-            None if !varies || !self.others_made_it(kinds.len() > 1 || chooses_ip).await? => Attempt::default(),
+            None if !varies || !self.created_by_another_manager(kinds.len() > 1 || chooses_ip).await? => {
+                Attempt::default()
+            }
             None => return Ok(()),
         };
         let mut tried = Vec::new();
@@ -313,7 +319,7 @@ impl Creation<'_> {
                 }
                 // An earlier request with this token had other user data: since then, the volume was marked as formed, or the Swarm
                 // got a new key. The machine of the earlier request counts.
-                Err(failure) if failure.is("IdempotentParameterMismatch") => self.made_before(failure).await,
+                Err(failure) if failure.is("IdempotentParameterMismatch") => self.check_same_request(failure).await,
                 Err(failure) if failure.is("UnauthorizedOperation") => Err(not_allowed(failure, kind)),
                 Err(failure) if failure.is("InvalidKeyPair.NotFound") => Err(self.no_key_pair(failure)),
                 Err(failure) if failure.is("InvalidIPAddress.InUse") => Err(self.held_by_our_own(failure).await),
@@ -351,8 +357,8 @@ impl Creation<'_> {
 
     /// True if another manager created the machine, with any option. With `waits`, waits until EC2 would show it. If another manager had to use
     /// another zone in the last minute, the cluster gets a machine too many, which its leader terminates.
-    async fn others_made_it(&self, waits: bool) -> Result<bool, Outcome> {
-        if let Some(by_this) = self.is_made().await.map_err(Failure::before_sending)? {
+    async fn created_by_another_manager(&self, waits: bool) -> Result<bool, Outcome> {
+        if let Some(by_this) = self.was_created().await.map_err(Failure::before_sending)? {
             return Ok(by_this);
         }
         // Only one machine can have a member's IP address. And an operation that began under this lease was sent by no other manager.
@@ -368,7 +374,7 @@ impl Creation<'_> {
     }
 
     /// True if the machine with this token was created by the same request. None if EC2 shows no such machine.
-    async fn is_made(&self) -> Result<Option<bool>, Failure> {
+    async fn was_created(&self) -> Result<Option<bool>, Failure> {
         let by_token = filter(&format!("tag:{}", tags::TOKEN), [self.request.token.as_str().to_owned()]);
         let asked = self.connection.asks.describe_instances().filters(by_token).send().await;
         let answer = asked.map_err(|error| Failure::of(&error))?;
@@ -378,9 +384,9 @@ impl Creation<'_> {
     }
 
     /// Outcome if EC2 refuses the token because another request used it: success if that request was the same.
-    async fn made_before(&self, failure: Failure) -> Result<(), Outcome> {
+    async fn check_same_request(&self, failure: Failure) -> Result<(), Outcome> {
         // This request was refused. Only the result of the earlier one is unknown.
-        match self.is_made().await.map_err(|error| Outcome::Unknown(format!("{error:?}")))? {
+        match self.was_created().await.map_err(|error| Outcome::Unknown(format!("{error:?}")))? {
             Some(true) => Ok(()),
             Some(false) => Err(failure.into_outcome()),
             None => Err(refused(
@@ -400,7 +406,7 @@ impl Creation<'_> {
             return refusal;
         };
         let mark = |interface: &NetworkInterface| {
-            tags::by_name(interface.tag_set()).get(tags::RESOURCE).and_then(|mark| ResourceMark::read(mark, self.uid))
+            tags::by_name(interface.tag_set()).get(tags::RESOURCE).and_then(|mark| ResourceTag::read(mark, self.uid))
         };
         match answer.network_interfaces().iter().find_map(mark) {
             Some(mark) => {
@@ -412,7 +418,7 @@ impl Creation<'_> {
         }
     }
 
-    async fn user_data(&self, volume: Option<OfMember>) -> Result<Vec<u8>, Outcome> {
+    async fn user_data(&self, volume: Option<MemberVolume>) -> Result<Vec<u8>, Outcome> {
         let data = data_mount(&self.request.machine.properties).map(|_| self.request.address.data_volume());
         let boot = boot_document(self.request, volume, self.volume(data).await?);
         let setup = match self.request.machine.properties.get("setup") {
@@ -450,7 +456,7 @@ impl Creation<'_> {
     }
 
     /// Returns the volume with this address, which must exist.
-    async fn volume(&self, address: Option<Address>) -> Result<Option<OfMember>, Outcome> {
+    async fn volume(&self, address: Option<Address>) -> Result<Option<MemberVolume>, Outcome> {
         let Some(address) = &address else { return Ok(None) };
         let volume = volumes::of_member(self.connection, self.uid, address).await?;
         volume.map(Some).ok_or_else(|| {
@@ -551,7 +557,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_id_is_as_long_as_those_of_ec2() {
+    fn placeholder_id_has_the_length_of_an_ec2_id() {
         assert_eq!(any_id("subnet-", "net.lan.id").len(), "subnet-0123456789abcdef0".len());
         assert_ne!(any_id("subnet-", "net.lan.id"), any_id("subnet-", "net.vpc.id"));
     }

@@ -62,7 +62,7 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
     let machines = spec.groups.values().map(|group| &group.machine);
     let machines = machines.chain(spec.members.values().map(|member| &member.machine)).map(|one| &one.properties);
     let volumes = spec.members.values().filter_map(|member| member.volume.as_deref());
-    let used = Used::by(machines, volumes);
+    let used = ExternalResources::by(machines, volumes);
     if let Some(looks) = policy["Statement"][0]["Action"].as_array_mut() {
         looks.extend(used.looks.iter().map(|look| format!("ec2:{look}").into()));
     }
@@ -323,7 +323,7 @@ fn elb(actions: &[&str]) -> Vec<String> {
 
 /// Resources outside the cluster that the machines of a file use.
 #[derive(Debug, Default)]
-struct Used {
+struct ExternalResources {
     /// Read permissions: for the image of a root disk, and for interruptions of spot instances.
     looks: BTreeSet<&'static str>,
     /// Existing subnets, security groups, VPCs and placement groups, as the ends of their ARNs.
@@ -338,7 +338,7 @@ struct Used {
     tags: bool,
 }
 
-impl Used {
+impl ExternalResources {
     fn by<'p>(machines: impl Iterator<Item = &'p Properties>, volumes: impl Iterator<Item = &'p Properties>) -> Self {
         let mut used = Self::default();
         let owned = |fields: &Properties, name: &str| text(fields, name).map(str::to_owned);
@@ -434,14 +434,14 @@ pub(crate) fn read(document: &str) -> Option<Value> {
 
 /// True if `policy` allows everything that `wanted` allows, for the same resources and conditions. It may allow more, for example for a later
 /// version of Kit.
-pub(crate) fn says_all(policy: &Value, wanted: &Value) -> bool {
+pub(crate) fn allows_all(policy: &Value, wanted: &Value) -> bool {
     match (policy, wanted) {
         (Value::Object(policy), Value::Object(wanted)) => {
-            let said = |(name, wanted)| policy.get(name).is_some_and(|said| says_all(said, wanted));
+            let said = |(name, wanted)| policy.get(name).is_some_and(|said| allows_all(said, wanted));
             policy.len() == wanted.len() && wanted.iter().all(said)
         }
         (Value::Array(said), Value::Array(wanted)) => {
-            wanted.iter().all(|wanted| said.iter().any(|said| says_all(said, wanted)))
+            wanted.iter().all(|wanted| said.iter().any(|said| allows_all(said, wanted)))
         }
         _ => policy == wanted,
     }
@@ -540,7 +540,7 @@ pub fn of_operator(graph: &Graph) -> Value {
     let machines = graph.groups.iter().map(|group| &group.machine.properties);
     let members = || graph.groups.iter().flat_map(|group| group.members());
     let volumes = members().filter_map(|member| member.volume.as_deref());
-    let used = Used::by(machines.chain(members().map(|member| &member.machine)), volumes);
+    let used = ExternalResources::by(machines.chain(members().map(|member| &member.machine)), volumes);
     looks.extend(&used.looks);
     if kinds.contains("aws.Interface") {
         looks.insert("DescribeAddresses");
@@ -836,23 +836,23 @@ mod tests {
     }
 
     #[test]
-    fn a_policy_lacks_what_an_earlier_version_did_not_allow() {
+    fn older_policy_lacks_new_permissions() {
         let now = demo();
         let without = |what: &str| read(&now.to_string().replace(what, "")).expect("a policy");
-        assert!(says_all(&now, &now));
+        assert!(allows_all(&now, &now));
         let before = without("\"ec2:StopInstances\",");
-        assert!(!says_all(&before, &now));
-        assert!(says_all(&now, &before), "what a later version allows is not taken away");
-        assert!(!says_all(&managers_of("other", "eu-west-1", &types_allowed(&now)), &now));
+        assert!(!allows_all(&before, &now));
+        assert!(allows_all(&now, &before), "what a later version allows is not taken away");
+        assert!(!allows_all(&managers_of("other", "eu-west-1", &types_allowed(&now)), &now));
         let mut other = before.clone();
         other["Statement"][0]["Sid"] = json!("ByHand");
         let whole = completed(Some(other.clone()), now.clone());
-        assert!(says_all(&whole, &now) && says_all(&whole, &other), "what was allowed by hand stays");
+        assert!(allows_all(&whole, &now) && allows_all(&whole, &other), "what was allowed by hand stays");
         assert_eq!(completed(None, now.clone()), now);
     }
 
     #[test]
-    fn only_the_administrator_writes_iam_and_only_within_the_boundary() {
+    fn only_administrator_writes_iam_within_boundary() {
         let fields = |boundary: &str| Properties::from_iter([("permissions_boundary".to_owned(), boundary.into())]);
         let statement = within_boundary("A", &["iam:PutRolePolicy"], "role", &fields("arn:aws:iam::1:policy/kit"));
         assert_eq!(statement["Condition"]["StringEquals"]["iam:PermissionsBoundary"], "arn:aws:iam::1:policy/kit");

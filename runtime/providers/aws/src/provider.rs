@@ -22,11 +22,11 @@ use kit_model::{
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{OnceCell, mpsc, oneshot};
 
-use crate::adoption::{Adopting, Adoptions};
+use crate::adoption::{AdoptionInput, Adoptions};
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, refused};
 use crate::policy::boundary_of;
-use crate::references::Known;
+use crate::references::IdCache;
 use crate::userdata::Program;
 use crate::{machines, resources, snapshots, tags, volumes};
 
@@ -35,7 +35,7 @@ pub const PROVIDER: &str = "aws.Provider";
 
 /// Time for which the cluster's claim is cached. It never changes while the cluster exists, and IAM allows an account only a few calls a
 /// second.
-const ANCHOR_KEPT: Duration = Duration::from_secs(60);
+const CLAIM_CACHE_TIME: Duration = Duration::from_secs(60);
 
 /// The AWS account of one cluster, in one region.
 #[derive(Debug)]
@@ -45,7 +45,7 @@ pub struct AwsProvider {
     /// The permissions boundary of the managers' role.
     boundary: Option<String>,
     connection: OnceCell<Connection>,
-    known: Known,
+    known: IdCache,
     /// The last claim that IAM returned, and when.
     cluster_claim: Mutex<Option<(String, ClusterClaim, Instant)>>,
     /// The first revision, for the machine that initializes the Swarm.
@@ -77,7 +77,7 @@ impl AwsProvider {
             region: region.to_owned(),
             boundary: boundary_of(&provider.properties).map(str::to_owned),
             connection: OnceCell::new(),
-            known: Known::default(),
+            known: IdCache::default(),
             cluster_claim: Mutex::new(None),
             revision: Mutex::new(None),
             secrets: Mutex::default(),
@@ -100,12 +100,12 @@ impl AwsProvider {
     }
 
     /// Sets the first revision, which the first manager writes into the Swarm.
-    pub fn give_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
+    pub fn set_first_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
         *self.revision.lock().unwrap_or_else(PoisonError::into_inner) = Some((revision, bytes));
     }
 
     /// Sets all secrets of the cluster, by fingerprint, for the first manager. See [`AwsProvider::ready_claim`].
-    pub fn give_secrets(&self, secrets: Secrets) {
+    pub fn set_first_secrets(&self, secrets: Secrets) {
         *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets;
     }
 
@@ -113,15 +113,15 @@ impl AwsProvider {
     ///
     /// # Errors
     /// If it does not fit; the reason.
-    pub fn can_be_told(&self, request: &MachineRequest, revision: &[u8]) -> Result<(), String> {
-        machines::can_be_told(request, Some(revision), self.release.as_ref())
+    pub fn check_user_data_size(&self, request: &MachineRequest, revision: &[u8]) -> Result<(), String> {
+        machines::check_user_data_size(request, Some(revision), self.release.as_ref())
     }
 
     /// Checks that existing resources match the file, and describes each for the operator. Changes nothing.
     ///
     /// # Errors
     /// If one differs from the file or belongs to a cluster, or EC2 does not answer.
-    pub async fn look_at(
+    pub async fn check_adoptions(
         &self,
         uid: Option<&ClusterUid>,
         spec: &Spec,
@@ -138,9 +138,9 @@ impl AwsProvider {
     /// Adopts existing resources: from now on they belong to the cluster. May be repeated.
     ///
     /// # Errors
-    /// Those of [`AwsProvider::look_at`], before anything is changed.
+    /// Those of [`AwsProvider::check_adoptions`], before anything is changed.
     pub async fn adopt(&self, uid: &ClusterUid, spec: &Spec, wanted: &Adoptions) -> Result<(), ProviderError> {
-        self.look_at(Some(uid), spec, wanted).await?;
+        self.check_adoptions(Some(uid), spec, wanted).await?;
         let adopting = self.adopting(Some(uid), spec, wanted).await?;
         for (address, id) in wanted {
             adopting.adopt(uid, address, id).await?;
@@ -153,7 +153,7 @@ impl AwsProvider {
         uid: Option<&'a ClusterUid>,
         spec: &'a Spec,
         wanted: &'a Adoptions,
-    ) -> Result<Adopting<'a>, ProviderError> {
+    ) -> Result<AdoptionInput<'a>, ProviderError> {
         let connection = self.connection().await;
         let there = match uid {
             Some(uid) => connection.resources(uid).await.map_err(Failure::into_provider)?,
@@ -169,7 +169,7 @@ impl AwsProvider {
                 format!("{address} already exists as {is}, so {id} cannot be adopted for it"),
             ));
         }
-        Ok(Adopting { connection, uid, cluster: &self.cluster, spec, wanted, known })
+        Ok(AdoptionInput { connection, uid, cluster: &self.cluster, spec, wanted, known })
     }
 
     /// Creates the policy and the instance profile of the managers' role, and stores the secrets for the first manager. May be repeated.
@@ -190,7 +190,8 @@ impl AwsProvider {
 
     fn remembered(&self, cluster: &str) -> Option<ClusterClaim> {
         let known = self.cluster_claim.lock().unwrap_or_else(PoisonError::into_inner);
-        let (_, cluster_claim, _) = known.as_ref().filter(|(of, _, at)| of == cluster && at.elapsed() < ANCHOR_KEPT)?;
+        let (_, cluster_claim, _) =
+            known.as_ref().filter(|(of, _, at)| of == cluster && at.elapsed() < CLAIM_CACHE_TIME)?;
         Some(cluster_claim.clone())
     }
 
@@ -234,7 +235,7 @@ impl AwsProvider {
                 creation.run(call).await
             }
             Action::TakeSnapshot { volume, since_wall_ms, keep } => {
-                let taking = snapshots::Taking { connection, cluster, uid, address: &order.address, volume };
+                let taking = snapshots::SnapshotRequest { connection, cluster, uid, address: &order.address, volume };
                 taking.take(*since_wall_ms, *keep as usize, call).await
             }
             Action::CreateMachine(request) => {
@@ -297,7 +298,7 @@ impl Provider for AwsProvider {
 
     async fn check_machines(&self, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
         for request in machines {
-            machines::can_be_told(request, None, self.release.as_ref())
+            machines::check_user_data_size(request, None, self.release.as_ref())
                 .map_err(|why| (request.address.clone(), why))?;
         }
         self.connection().await.check_offers(machines).await

@@ -17,7 +17,7 @@ use crate::subnets::Subnet;
 const ID: &str = ".id";
 
 /// Time within which EC2 shows a new machine.
-const SHOWN_WITHIN: Duration = Duration::from_secs(60);
+const LISTING_DELAY: Duration = Duration::from_secs(60);
 
 /// One attempt of a launch that has several instance types, subnets or IP addresses to choose from.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -49,7 +49,7 @@ enum Launch {
 /// Cached answers of EC2: IDs of resources by uid and address, subnets by network, their reserved ranges, root devices of images, and launches
 /// that have several options.
 #[derive(Debug, Default)]
-pub(crate) struct Known {
+pub(crate) struct IdCache {
     resources: Mutex<BTreeMap<(ClusterUid, Address), String>>,
     pub(crate) subnets: Mutex<BTreeMap<String, (Instant, Vec<Subnet>)>>,
     root_devices: Mutex<BTreeMap<String, String>>,
@@ -57,7 +57,7 @@ pub(crate) struct Known {
     launches: Mutex<BTreeMap<Token, Launch>>,
 }
 
-impl Known {
+impl IdCache {
     /// Updates the cache from a listing.
     pub(crate) fn learn(&self, uid: &ClusterUid, inventory: &Inventory) {
         let mut known = self.resources.lock().unwrap_or_else(PoisonError::into_inner);
@@ -90,7 +90,7 @@ impl Known {
         let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
         match launches.entry(token.clone()).or_insert(Launch::NotShown(now)) {
             Launch::Sent(_) => true,
-            Launch::NotShown(since) => now.duration_since(*since) >= SHOWN_WITHIN,
+            Launch::NotShown(since) => now.duration_since(*since) >= LISTING_DELAY,
         }
     }
 
@@ -201,11 +201,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_another_may_have_launched_is_waited_for_a_minute() {
-        let (known, token, now) = (Known::default(), Token::from("t"), Instant::now());
+    fn possible_launch_of_another_waits_a_minute() {
+        let (known, token, now) = (IdCache::default(), Token::from("t"), Instant::now());
         assert!(!known.would_show(&token, now));
-        assert!(!known.would_show(&token, now + SHOWN_WITHIN / 2));
-        assert!(known.would_show(&token, now + SHOWN_WITHIN), "from the first look on");
+        assert!(!known.would_show(&token, now + LISTING_DELAY / 2));
+        assert!(known.would_show(&token, now + LISTING_DELAY), "from the first look on");
         assert_eq!(known.asked(&token), None);
         let attempt = Attempt { option: 1, ip: Some([10, 0, 0, 4].into()) };
         known.asks(&token, attempt);

@@ -14,13 +14,13 @@ use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::load_balancers::LOAD_BALANCER;
 use crate::provider::{Admitted, done, send_request, sent};
-use crate::references::{Known, list, of_network, text};
-use crate::tags::{self, ResourceMark};
+use crate::references::{IdCache, list, of_network, text};
+use crate::tags::{self, ResourceTag};
 
 /// Inputs for creating a resource.
 pub(crate) struct Creation<'a> {
     pub(crate) connection: &'a Connection,
-    pub(crate) known: &'a Known,
+    pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
     pub(crate) uid: &'a ClusterUid,
     pub(crate) address: &'a Address,
@@ -268,23 +268,24 @@ impl Creation<'_> {
     }
 
     /// Returns the ports that the file opens.
-    fn ports(&self, id: &str) -> Vec<Opening> {
+    fn ports(&self, id: &str) -> Vec<IngressRule> {
         let properties = &self.instance.properties;
         let outside = list(properties.get("allow")).iter().map(|rule| {
             let from = rule.get("from").and_then(Value::as_str).unwrap_or_default();
-            Opening::of(rule, Source::Addresses(from.to_owned()))
+            IngressRule::of(rule, Source::Addresses(from.to_owned()))
         });
-        let inside = list(properties.get("inside")).iter().map(|rule| Opening::of(rule, Source::Group(id.to_owned())));
+        let inside =
+            list(properties.get("inside")).iter().map(|rule| IngressRule::of(rule, Source::Group(id.to_owned())));
         let clients = list(properties.get("from")).iter().filter_map(Value::as_str).flat_map(|from| {
             let listeners = list(properties.get("listeners")).iter();
-            listeners.map(|listener| Opening::of(listener, Source::Addresses(from.to_owned())))
+            listeners.map(|listener| IngressRule::of(listener, Source::Addresses(from.to_owned())))
         });
         outside.chain(inside).chain(clients).collect()
     }
 
     async fn open_ports(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let ec2 = &self.connection.acts;
-        let rules: Vec<IpPermission> = self.ports(id).iter().map(Opening::permission).collect();
+        let rules: Vec<IpPermission> = self.ports(id).iter().map(IngressRule::permission).collect();
         if rules.is_empty() {
             return Ok(());
         }
@@ -306,7 +307,8 @@ impl Creation<'_> {
     async fn close_ports(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let asked = self.connection.asks.describe_security_groups().group_ids(id).send().await;
         let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
-        let open = answer.security_groups().iter().flat_map(|group| group.ip_permissions()).flat_map(Opening::all_of);
+        let open =
+            answer.security_groups().iter().flat_map(|group| group.ip_permissions()).flat_map(IngressRule::all_of);
         let wanted = self.ports(id);
         let extra: Vec<IpPermission> =
             open.filter(|port| !wanted.contains(port)).map(|port| port.permission()).collect();
@@ -342,21 +344,21 @@ impl Creation<'_> {
 
     /// Tags a resource as ready, as the last call of several.
     async fn mark_ready(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        if self.is_whole_at_once() {
+        if self.is_created_atomically() {
             return Ok(());
         }
         let ready = tags::tag(tags::READY, self.uid.as_str());
         done(call, self.connection.acts.create_tags().resources(id).tags(ready).send()).await
     }
 
-    fn is_whole_at_once(&self) -> bool {
+    fn is_created_atomically(&self) -> bool {
         matches!(self.instance.kind.as_str(), "aws.Vpc" | "aws.Subnet")
     }
 
     /// Returns the tag with the address and the configuration.
     fn mark(&self) -> Result<Tag, Outcome> {
         let mark =
-            ResourceMark { address: self.address.clone(), content: self.content.clone(), token: self.token.clone() };
+            ResourceTag { address: self.address.clone(), content: self.content.clone(), token: self.token.clone() };
         let value = mark.value(self.uid).ok_or_else(|| {
             refused(ErrorClass::Fatal, "AddressTooLong", format!("address {} is too long for an EC2 tag", self.address))
         })?;
@@ -369,7 +371,7 @@ impl Creation<'_> {
             tags.push(tags::tag(tags::LOAD_BALANCER, self.uid.as_str()));
         }
         tags.push(self.mark()?);
-        if self.is_whole_at_once() {
+        if self.is_created_atomically() {
             tags.push(tags::tag(tags::READY, self.uid.as_str()));
         }
         Ok(tags)
@@ -408,7 +410,7 @@ enum Source {
 
 /// An open port of a security group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Opening {
+struct IngressRule {
     protocol: String,
     /// First and last port. None for protocols without ports.
     ports: Option<(i32, i32)>,
@@ -418,7 +420,7 @@ struct Opening {
 /// Number of the protocol ESP.
 pub(crate) const ESP: &str = "50";
 
-impl Opening {
+impl IngressRule {
     fn of(rule: &Value, from: Source) -> Self {
         let protocol = match rule.get("protocol").and_then(Value::as_str).unwrap_or("tcp") {
             "esp" => ESP,

@@ -14,7 +14,7 @@ use crate::provider::{Admitted, done, sent};
 use crate::tags;
 
 /// Inputs for a snapshot.
-pub(crate) struct Taking<'a> {
+pub(crate) struct SnapshotRequest<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) cluster: &'a str,
     pub(crate) uid: &'a ClusterUid,
@@ -22,7 +22,7 @@ pub(crate) struct Taking<'a> {
     pub(crate) volume: &'a VolumeId,
 }
 
-impl Taking<'_> {
+impl SnapshotRequest<'_> {
     /// Takes a snapshot, unless the volume has one that is later than `since_wall_ms`. Then deletes the oldest complete ones, so that `keep` are left.
     /// Snapshots of other tools have the volume's token if they copied its tags, and do not count.
     pub(crate) async fn take(&self, since_wall_ms: u64, keep: usize, call: &mut Admitted<'_>) -> Result<(), Outcome> {

@@ -12,7 +12,7 @@ use kit_model::{ClusterUid, ErrorClass, Outcome, ResourceSpec, Spec};
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::filter;
-use crate::references::{Known, of_network, text};
+use crate::references::{IdCache, of_network, text};
 use crate::tags;
 
 /// Time for which the subnets of a network are cached. A new revision can add one.
@@ -37,7 +37,7 @@ impl Subnet {
     }
 }
 
-impl Known {
+impl IdCache {
     /// Returns the subnets in which a machine or interface can be, in order of their zones: the one with `ip`, or all of its network.
     ///
     /// # Errors

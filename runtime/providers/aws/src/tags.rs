@@ -125,13 +125,13 @@ const BETWEEN: char = '|';
 
 /// Value of the tag [`RESOURCE`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ResourceMark {
+pub(crate) struct ResourceTag {
     pub(crate) address: Address,
     pub(crate) content: ContentHash,
     pub(crate) token: Token,
 }
 
-impl ResourceMark {
+impl ResourceTag {
     /// Returns the value of the tag. None if it is too long.
     pub(crate) fn value(&self, uid: &ClusterUid) -> Option<String> {
         let parts = [uid.as_str(), self.content.as_str(), self.token.as_str(), self.address.as_str()];
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn no_tag_is_said_twice() {
+    fn tag_keys_are_unique() {
         let mut tags = of_part("demo", &"managers.m1".into());
         let labels = [("Name", "mine"), (CLUSTER, "other"), ("team", "web")];
         let labels = labels.map(|(name, value)| (name.to_owned(), Value::from(value)));
@@ -184,12 +184,12 @@ mod tests {
     }
 
     #[test]
-    fn a_resource_is_told_by_one_tag() {
+    fn one_tag_identifies_a_resource() {
         let uid = ClusterUid::from("1b4e28ba-2fa1-11d2-883f-0016d3cca427");
-        let mark = ResourceMark { address: "a.net.lan".into(), content: "c".into(), token: "t".into() };
+        let mark = ResourceTag { address: "a.net.lan".into(), content: "c".into(), token: "t".into() };
         let value = mark.value(&uid).unwrap();
-        assert_eq!(ResourceMark::read(&value, &uid), Some(mark.clone()));
-        assert_eq!(ResourceMark::read(&value, &"1b4e28ba".into()), None);
-        assert_eq!(ResourceMark { address: Address::new("x".repeat(300)), ..mark }.value(&uid), None);
+        assert_eq!(ResourceTag::read(&value, &uid), Some(mark.clone()));
+        assert_eq!(ResourceTag::read(&value, &"1b4e28ba".into()), None);
+        assert_eq!(ResourceTag { address: Address::new("x".repeat(300)), ..mark }.value(&uid), None);
     }
 }

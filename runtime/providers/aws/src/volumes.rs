@@ -14,7 +14,7 @@ use crate::connection::Connection;
 use crate::errors::{Failure, failed, refused};
 use crate::listing::{filter, is_going, state};
 use crate::provider::{Admitted, done, send_request};
-use crate::references::{Known, int, text};
+use crate::references::{IdCache, int, text};
 use crate::tags::{self, Tags};
 
 /// Device name for attaching a volume. EC2 requires one, but no machine uses it.
@@ -27,7 +27,7 @@ const GIB: u64 = 1 << 30;
 
 /// A member's volume.
 #[derive(Debug, Clone)]
-pub(crate) struct OfMember {
+pub(crate) struct MemberVolume {
     pub(crate) id: VolumeId,
     pub(crate) bytes: u64,
     pub(crate) formed: bool,
@@ -38,7 +38,7 @@ pub(crate) struct OfMember {
 /// Inputs for creating a volume.
 pub(crate) struct Creation<'a> {
     pub(crate) connection: &'a Connection,
-    pub(crate) known: &'a Known,
+    pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
     pub(crate) uid: &'a ClusterUid,
     pub(crate) address: &'a Address,
@@ -136,24 +136,24 @@ pub(crate) async fn of_member(
     connection: &Connection,
     uid: &ClusterUid,
     address: &Address,
-) -> Result<Option<OfMember>, Outcome> {
+) -> Result<Option<MemberVolume>, Outcome> {
     let filters = vec![
         filter(&format!("tag:{}", tags::UID), [uid.as_str().to_owned()]),
         filter(&format!("tag:{}", tags::ADDRESS), [address.as_str().to_owned()]),
     ];
     let volumes = connection.volumes_by(filters).await.map_err(Failure::before_sending)?;
-    Ok(first_kept(&volumes, uid))
+    Ok(current_volume(&volumes, uid))
 }
 
 /// Returns the member's volume among `volumes`. Retired and deleted ones do not count.
-fn first_kept(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<OfMember> {
+fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVolume> {
     let kept = volumes.iter().filter_map(|volume| {
         let tags: Tags = tags::by_name(volume.tags());
         let ours = tags::ownership(&tags, uid).is_some() && !tags.contains_key(tags::RETIRED) && !is_going(volume);
         let id = VolumeId::from(volume.volume_id()?);
         let bytes = u64::try_from(volume.size().unwrap_or_default()).unwrap_or_default() * GIB;
         let zone = volume.availability_zone().unwrap_or_default().to_owned();
-        ours.then(|| OfMember { id, bytes, formed: tags.contains_key(tags::FORMED), zone })
+        ours.then(|| MemberVolume { id, bytes, formed: tags.contains_key(tags::FORMED), zone })
     });
     // The same order as in a listing.
     kept.min_by(|a, b| a.id.cmp(&b.id))
@@ -338,7 +338,7 @@ mod tests {
     }
 
     #[test]
-    fn a_volume_that_is_deleted_is_no_members() {
+    fn deleted_volume_belongs_to_no_member() {
         let uid = ClusterUid::from("u");
         let volume = |id: &str, state: &str| {
             let (address, properties, token) = ("a".into(), Properties::new(), "t".into());
@@ -346,13 +346,13 @@ mod tests {
             let tags = tags::of_ownership("demo", &ownership, &request);
             ec2::Volume::builder().volume_id(id).state(state.into()).set_tags(Some(tags)).build()
         };
-        let found = first_kept(&[volume("vol-1", "deleting"), volume("vol-2", "available")], &uid);
+        let found = current_volume(&[volume("vol-1", "deleting"), volume("vol-2", "available")], &uid);
         assert_eq!(found.map(|found| found.id), Some("vol-2".into()));
-        assert!(first_kept(&[volume("vol-1", "deleted")], &uid).is_none());
+        assert!(current_volume(&[volume("vol-1", "deleted")], &uid).is_none());
     }
 
     #[test]
-    fn a_volume_shows_its_id_as_its_serial() {
+    fn volume_serial_is_its_id() {
         assert_eq!(serial("vol-0123456789abcdef0"), "vol0123456789abcdef0");
     }
 }

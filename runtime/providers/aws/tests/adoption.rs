@@ -28,7 +28,7 @@ async fn adopted_network_is_used_and_released() {
     lab("calls-clear", None);
     let refused = |things: Adoptions| {
         let (world, spec) = (&world, &spec);
-        async move { world.provider.look_at(None, spec, &things).await.expect_err("mismatch").message }
+        async move { world.provider.check_adoptions(None, spec, &things).await.expect_err("mismatch").message }
     };
     let why = refused(wanted(&[("net.vpc", &vpc)])).await;
     assert!(why.contains(&format!("net.gateway={way}")), "{why}");
@@ -38,14 +38,15 @@ async fn adopted_network_is_used_and_released() {
     assert!(why.contains("no resource, member or slot net.other"), "{why}");
 
     let all = wanted(&[("net.vpc", &vpc), ("net.lan", &lan), ("net.gateway", &way)]);
-    let found = world.provider.look_at(None, &spec, &all).await.expect("they fit");
+    let found = world.provider.check_adoptions(None, &spec, &all).await.expect("they fit");
     assert!(found.iter().any(|(address, what)| address.as_str() == "net.vpc" && what.starts_with("VPC 10.")));
     assert_eq!(made("CreateTags"), 0, "a check changes nothing");
     for _ in 0..2 {
         world.provider.adopt(&world.uid, &spec, &all).await.expect("adopted");
     }
     assert_eq!(made("CreateTags"), 3, "existing tags are not written again");
-    let other = provider_of("other").look_at(None, &spec, &all).await.expect_err("it belongs to another cluster");
+    let other =
+        provider_of("other").check_adoptions(None, &spec, &all).await.expect_err("it belongs to another cluster");
     assert_eq!(other.code, "AdoptedAlready");
 
     // The other resources are created in the adopted network, and nothing is created twice.
@@ -78,7 +79,7 @@ async fn adopted_volume_belongs_to_member() {
     let lan = lan.expect("a subnet").id;
     let volume = |gib: u32| wanted(&[("a.m1", &volume_by_hand(lan.as_str(), gib))]);
     let uid: &ClusterUid = &world.uid;
-    let wrong = world.provider.look_at(Some(uid), &spec, &volume(2)).await.expect_err("it is too large");
+    let wrong = world.provider.check_adoptions(Some(uid), &spec, &volume(2)).await.expect_err("it is too large");
     assert!(wrong.message.contains("found 2GiB") && wrong.message.contains("expected 1GiB"), "{wrong:?}");
     let right = volume(1);
     lab("calls-clear", None);
@@ -89,7 +90,8 @@ async fn adopted_volume_belongs_to_member() {
     let seen = world.list().await;
     let has = seen.volume_of(&"a.m1".into()).map(|volume| volume.id.to_string());
     assert_eq!(has.as_ref(), right.get(&"a.m1".into()), "{seen:#?}");
-    let second = world.provider.look_at(Some(uid), &spec, &volume(1)).await.expect_err("it already has a volume");
+    let second =
+        world.provider.check_adoptions(Some(uid), &spec, &volume(1)).await.expect_err("it already has a volume");
     assert_eq!(second.code, "AlreadyExists");
 }
 
@@ -128,7 +130,7 @@ async fn adopted_machine_belongs_to_member() {
         let (world, spec) = (&world, &spec);
         async move {
             let things = wanted(&[(address, &machine)]);
-            world.provider.look_at(Some(&world.uid), spec, &things).await.expect_err("mismatch").message
+            world.provider.check_adoptions(Some(&world.uid), spec, &things).await.expect_err("mismatch").message
         }
     };
     let [large, _] = machine_by_hand(&world, "t3.large", 2, false);
@@ -148,7 +150,7 @@ async fn adopted_machine_belongs_to_member() {
     assert_eq!(before.unmanaged.len(), 1, "{before:#?}");
 
     let things = wanted(&[("b.m1", &machine)]);
-    let found = world.provider.look_at(Some(&world.uid), &spec, &things).await.expect("it fits");
+    let found = world.provider.check_adoptions(Some(&world.uid), &spec, &things).await.expect("it fits");
     assert!(found[0].1.starts_with(&format!("t3.small at {}, with a volume of 1GiB", world.ip(2))), "{found:?}");
     lab("calls-clear", None);
     for _ in 0..2 {

@@ -45,7 +45,7 @@ impl CloudWorld for World {
         tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
     }
 
-    fn patience_ms(&self) -> u64 {
+    fn timeout_ms(&self) -> u64 {
         // The lab's machines take half a second for each change, and longer on a busy host.
         8_000
     }

@@ -251,7 +251,7 @@ async fn importer_policy_matches_calls() {
     let names = ["net.vpc", "net.lan", "net.gateway", "a.m1"];
     let things: Adoptions = names.map(Address::from).into_iter().zip([vpc, lan, way, volume]).collect();
     provider_of(&world.cluster).cluster_claim(&world.cluster).await.expect("asked").expect("there");
-    world.provider.look_at(None, &spec(&world), &things).await.expect("they match");
+    world.provider.check_adoptions(None, &spec(&world), &things).await.expect("they match");
     world.provider.adopt(&world.uid, &spec(&world), &things).await.expect("adopted");
     let calls = asked_for();
     let machine = by_hand(&format!(
@@ -264,8 +264,11 @@ async fn importer_policy_matches_calls() {
     ));
     lab("calls-clear", None);
     let one: Adoptions = [("b.m1".into(), machine[0].clone())].into();
-    let why =
-        world.provider.look_at(Some(&world.uid), &spec(&world), &one).await.expect_err("the security group is missing");
+    let why = world
+        .provider
+        .check_adoptions(Some(&world.uid), &spec(&world), &one)
+        .await
+        .expect_err("the security group is missing");
     assert!(why.message.contains("net.firewall does not exist yet"), "{why:?}");
     by_hand(&format!("ec2.terminate_instances(InstanceIds=['{}'])", machine[0]));
     let calls = &calls | &asked_for().into_iter().filter(|call| call != "ec2:TerminateInstances").collect();

@@ -13,18 +13,18 @@ use crate::networks::gateway;
 
 /// IP addresses that running calls have chosen.
 #[derive(Debug, Default)]
-pub(crate) struct Chosen(Mutex<BTreeSet<IpAddr>>);
+pub(crate) struct ReservedIps(Mutex<BTreeSet<IpAddr>>);
 
 /// IP address that this process does not choose again until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Choice<'a> {
+pub(crate) struct IpReservation<'a> {
     pub(crate) ip: IpAddr,
-    chosen: &'a Chosen,
+    chosen: &'a ReservedIps,
 }
 
-impl Chosen {
+impl ReservedIps {
     /// Returns a free address of the subnet. None if all are in use.
-    pub(crate) fn choose(&self, subnet: Ipv4Net, taken: &BTreeSet<IpAddr>) -> Option<Choice<'_>> {
+    pub(crate) fn choose(&self, subnet: Ipv4Net, taken: &BTreeSet<IpAddr>) -> Option<IpReservation<'_>> {
         let mut chosen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let (first, last) = (u32::from(gateway(subnet)), u32::from(subnet.broadcast()));
         let ip = (first.saturating_add(1)..last)
@@ -32,11 +32,11 @@ impl Chosen {
             .map(|number| IpAddr::V4(Ipv4Addr::from(number)))
             .find(|ip| !taken.contains(ip) && !chosen.contains(ip))?;
         chosen.insert(ip);
-        Some(Choice { ip, chosen: self })
+        Some(IpReservation { ip, chosen: self })
     }
 }
 
-impl Drop for Choice<'_> {
+impl Drop for IpReservation<'_> {
     fn drop(&mut self) {
         self.chosen.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.ip);
     }
@@ -48,7 +48,7 @@ mod tests {
 
     #[test]
     fn chosen_addresses_are_unique() {
-        let chosen = Chosen::default();
+        let chosen = ReservedIps::default();
         let subnet: Ipv4Net = "10.0.0.0/29".parse().unwrap();
         let taken: BTreeSet<IpAddr> = ["10.0.0.5".parse().unwrap()].into();
         let mut choices = Vec::new();

@@ -7,7 +7,7 @@ use kit_model::Address;
 use tokio::io::AsyncWriteExt as _;
 
 use crate::engine::EngineError;
-use crate::provider::{DockerProvider, Standing};
+use crate::provider::{DockerProvider, MachineStatus};
 
 /// Maximum size of the kept output, in bytes.
 const MAX_OUTPUT_BYTES: usize = 1 << 20;
@@ -37,10 +37,10 @@ impl DockerProvider {
         command: &[&str],
         input: Option<std::fs::File>,
     ) -> Result<Result<Vec<u8>, String>, EngineError> {
-        let machine = match self.standing(cluster, member).await? {
-            Standing::Running { machine, .. } => machine,
-            Standing::Frozen => return Ok(Err("its container is paused".to_owned())),
-            Standing::Down(why) => return Ok(Err(why)),
+        let machine = match self.machine_status(cluster, member).await? {
+            MachineStatus::Running { machine, .. } => machine,
+            MachineStatus::Frozen => return Ok(Err("its container is paused".to_owned())),
+            MachineStatus::Down(why) => return Ok(Err(why)),
         };
         let engine = self.engine();
         let options = CreateExecOptions {

@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 
 use crate::engine::EngineError;
-use crate::provider::{DockerProvider, Standing};
+use crate::provider::{DockerProvider, MachineStatus};
 
 /// Command that carries a connection inside the machine. It is part of Docker; `docker -H ssh://…` runs it, too.
 const CARRIER: [&str; 3] = ["docker", "system", "dial-stdio"];
@@ -98,7 +98,7 @@ async fn carry(
     member: &Address,
     mut stream: UnixStream,
 ) -> Result<(), EngineError> {
-    let Standing::Running { machine, .. } = provider.standing(cluster, member).await? else { return Ok(()) };
+    let MachineStatus::Running { machine, .. } = provider.machine_status(cluster, member).await? else { return Ok(()) };
     let (mut output, mut input) = carrier(provider, &machine).await?;
     let (mut from_client, mut to_client) = stream.split();
     let asks = async {
@@ -155,12 +155,12 @@ fn no_answer(words: &[u8]) -> Vec<u8> {
         .into_bytes()
 }
 
-type Carrier = (
+type ProxyTarget = (
     std::pin::Pin<Box<dyn futures_util::Stream<Item = Result<LogOutput, bollard::errors::Error>> + Send>>,
     std::pin::Pin<Box<dyn tokio::io::AsyncWrite + Send>>,
 );
 
-async fn carrier(provider: &DockerProvider, machine: &MachineId) -> Result<Carrier, EngineError> {
+async fn carrier(provider: &DockerProvider, machine: &MachineId) -> Result<ProxyTarget, EngineError> {
     let engine = provider.engine();
     let options = CreateExecOptions {
         attach_stdin: Some(true),

@@ -5,7 +5,7 @@
 
 mod addresses;
 mod admitted;
-mod booting;
+mod boot_method;
 mod commands;
 mod engine;
 mod engine_proxy;
@@ -22,5 +22,5 @@ mod seed;
 mod volumes;
 
 pub use engine_proxy::EngineProxy;
-pub use provider::{DockerProvider, MACHINE_SOCKET, PROVIDER, Standing};
+pub use provider::{DockerProvider, MACHINE_SOCKET, MachineStatus, PROVIDER};
 pub use seed::{BOOT_DOCUMENT, KITC, REVISION, USER_DATA};

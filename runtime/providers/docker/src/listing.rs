@@ -106,11 +106,11 @@ fn machine(container: &ContainerSummary, uid: &ClusterUid) -> Option<Machine> {
         Some(State::DEAD) => MachineState::Terminated,
         _ => MachineState::Unknown,
     };
-    Some(Machine { id: machine_id(container.id.as_deref()), ownership, state, ip: asked_ip(container) })
+    Some(Machine { id: machine_id(container.id.as_deref()), ownership, state, ip: requested_ip(container) })
 }
 
 /// Returns the IP address with which a machine of the cluster was created.
-fn asked_ip(container: &ContainerSummary) -> Option<IpAddr> {
+fn requested_ip(container: &ContainerSummary) -> Option<IpAddr> {
     container.labels.as_ref()?.get(labels::IP)?.parse().ok()
 }
 
@@ -123,7 +123,7 @@ pub(crate) fn held_ips(container: &ContainerSummary) -> impl Iterator<Item = IpA
 
 /// Returns all IP addresses that are in use, or that a stopped machine of the cluster needs when it starts again.
 pub(crate) fn known_ips(containers: &[ContainerSummary]) -> impl Iterator<Item = IpAddr> + '_ {
-    containers.iter().flat_map(|container| held_ips(container).chain(asked_ip(container)))
+    containers.iter().flat_map(|container| held_ips(container).chain(requested_ip(container)))
 }
 
 /// Returns the container outside the cluster that uses `ip`.
@@ -146,7 +146,7 @@ pub(crate) fn what(container: &ContainerSummary) -> String {
 }
 
 /// Describes a machine of the cluster for the operator.
-pub(crate) fn what_of_ours(container: &ContainerSummary) -> String {
+pub(crate) fn describe_machine(container: &ContainerSummary) -> String {
     let id = machine_id(container.id.as_deref());
     match container.labels.as_ref().and_then(|labels| labels.get(labels::ADDRESS)) {
         Some(address) => format!("container {id} of {address}"),

@@ -22,13 +22,13 @@ use kit_model::{
     VolumeState,
 };
 
-use crate::addresses::{Choice, Chosen};
+use crate::addresses::{IpReservation, ReservedIps};
 use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, machine_id, refusal, refused};
 use crate::labels::{self, Labels};
-use crate::networks::{Place, place_of};
+use crate::networks::{MachineNetwork, machine_network};
 use crate::provider::MACHINE_SOCKET;
-use crate::seed::Given;
+use crate::seed::SeedFiles;
 use crate::{listing, names, privileges, records, seed};
 
 /// The resource type of machines.
@@ -57,10 +57,10 @@ fn host_socket(containers: &[ContainerSummary]) -> Option<PathBuf> {
 pub(crate) struct Creation<'a> {
     pub(crate) uid: &'a ClusterUid,
     pub(crate) request: &'a MachineRequest,
-    pub(crate) given: Given<'a>,
+    pub(crate) given: SeedFiles<'a>,
     /// The Engine's socket, as a path on its host.
     pub(crate) host_socket: Option<&'a Path>,
-    pub(crate) chosen: &'a Chosen,
+    pub(crate) chosen: &'a ReservedIps,
 }
 
 /// Fields of a `docker.Machine`.
@@ -86,7 +86,7 @@ impl Engine {
             Some(script) => Some(self.resolved(uid, script).await?),
             None => None,
         };
-        let creation = &Creation { given: Given { setup: setup.as_deref(), ..creation.given }, ..*creation };
+        let creation = &Creation { given: SeedFiles { setup: setup.as_deref(), ..creation.given }, ..*creation };
         for _ in 0..MAX_CHOICES {
             let containers = self.containers().await.map_err(EngineError::into_outcome)?;
             let made = containers.iter().find(|container| {
@@ -118,7 +118,7 @@ impl Engine {
                     (choice.ip, Some(choice))
                 }
             };
-            match self.make_at(creation, &fields, &network, volume.as_deref(), ip, call).await? {
+            match self.create_at(creation, &fields, &network, volume.as_deref(), ip, call).await? {
                 Start::Done => return Ok(()),
                 Start::AddressInUse if choice.is_some() => {}
                 Start::AddressInUse => return Err(self.address_in_use(uid, ip).await),
@@ -143,11 +143,11 @@ impl Engine {
     }
 
     /// Creates and starts the container. If its IP address is in use, it never ran and is removed again.
-    async fn make_at(
+    async fn create_at(
         &self,
         creation: &Creation<'_>,
         fields: &Fields<'_>,
-        network: &Place,
+        network: &MachineNetwork,
         volume: Option<&str>,
         ip: IpAddr,
         call: &mut Admitted<'_>,
@@ -254,10 +254,10 @@ impl Engine {
         &self,
         id: &MachineId,
         boot: &BootDocument,
-        given: Given<'_>,
+        given: SeedFiles<'_>,
         call: &mut Admitted<'_>,
     ) -> Result<Start, Outcome> {
-        let mut given = Given {
+        let mut given = SeedFiles {
             revision: given.revision.filter(|_| boot.seed),
             secrets: given.secrets.filter(|_| boot.seed),
             ..given
@@ -303,7 +303,7 @@ impl Engine {
 
     /// True if its image has a `kitc`. A copied one may be incomplete, and is copied again.
     async fn has_its_own_kitc(&self, id: &MachineId) -> Result<bool, EngineError> {
-        Ok(self.has_file(id, seed::KITC).await? && !self.has_file(id, seed::KITC_GIVEN).await?)
+        Ok(self.has_file(id, seed::KITC).await? && !self.has_file(id, seed::KITC_COPIED).await?)
     }
 
     /// True if a container has a file. It need not run.
@@ -338,7 +338,7 @@ impl Engine {
         uid: &ClusterUid,
         machine: &MachineId,
         revision: impl Fn(&BootDocument) -> Option<std::sync::Arc<[u8]>>,
-        given: Given<'_>,
+        given: SeedFiles<'_>,
         call: &mut Admitted<'_>,
     ) -> Result<(), Outcome> {
         let there = self.machine(uid, machine).await?;
@@ -354,7 +354,7 @@ impl Engine {
                 };
                 let revision = revision(&boot);
                 let setup = labels.get(labels::SETUP).map(String::as_str);
-                self.start(machine, &boot, Given { revision: revision.as_deref(), setup, ..given }, call).await?
+                self.start(machine, &boot, SeedFiles { revision: revision.as_deref(), setup, ..given }, call).await?
             }
             other => return Err(wrong_state(machine, other)),
         };
@@ -448,7 +448,7 @@ impl Engine {
         }
     }
 
-    async fn network_of(&self, uid: &ClusterUid, address: &str) -> Result<Place, Outcome> {
+    async fn network_of(&self, uid: &ClusterUid, address: &str) -> Result<MachineNetwork, Outcome> {
         let networks = self.networks(uid).await.map_err(EngineError::into_outcome)?;
         let at = |network: &&bollard::models::Network| {
             network.labels.as_ref().and_then(|labels| labels.get(labels::ADDRESS)).is_some_and(|made| made == address)
@@ -456,7 +456,7 @@ impl Engine {
         let there = networks.iter().find(at);
         let there = there
             .ok_or_else(|| refused(ErrorClass::NotYet, "NoSuchNetwork", format!("{address} does not exist yet")))?;
-        place_of(there)
+        machine_network(there)
             .ok_or_else(|| refused(ErrorClass::Fatal, "InvalidNetwork", format!("{address} has no IPv4 subnet")))
     }
 
@@ -495,7 +495,7 @@ impl Engine {
             None => containers
                 .iter()
                 .find(|container| listing::held_ips(container).any(|held| held == ip))
-                .map_or_else(|| "an unknown container".to_owned(), listing::what_of_ours),
+                .map_or_else(|| "an unknown container".to_owned(), listing::describe_machine),
         };
         refused(ErrorClass::Conflict, "AddressInUse", format!("IP address {ip} is in use by {who}"))
     }
@@ -504,7 +504,7 @@ impl Engine {
 fn body(
     creation: &Creation<'_>,
     fields: &Fields<'_>,
-    network: &Place,
+    network: &MachineNetwork,
     volume: Option<&str>,
     ip: IpAddr,
 ) -> ContainerCreateBody {
@@ -607,7 +607,7 @@ fn fields_of(request: &MachineRequest) -> Result<Fields<'_>, CallError> {
 /// Checks that a machine can get an IP address.
 fn may_hold(
     ip: IpAddr,
-    network: &Place,
+    network: &MachineNetwork,
     containers: &[bollard::models::ContainerSummary],
     creation: &Creation<'_>,
 ) -> Result<(), Outcome> {
@@ -629,7 +629,7 @@ fn may_hold(
     match other {
         None => Ok(()),
         Some(other) => {
-            let why = format!("IP address {ip} is in use by {}", listing::what_of_ours(other));
+            let why = format!("IP address {ip} is in use by {}", listing::describe_machine(other));
             Err(refused(ErrorClass::Conflict, "AddressInUse", why))
         }
     }
@@ -637,9 +637,9 @@ fn may_hold(
 
 fn free_ip<'a>(
     creation: &Creation<'a>,
-    network: &Place,
+    network: &MachineNetwork,
     containers: &[bollard::models::ContainerSummary],
-) -> Result<Choice<'a>, Outcome> {
+) -> Result<IpReservation<'a>, Outcome> {
     let mut taken: BTreeSet<IpAddr> = listing::known_ips(containers).collect();
     taken.extend(creation.request.pinned.iter().copied());
     creation.chosen.choose(network.subnet, &taken).ok_or_else(|| {

@@ -19,7 +19,7 @@ const NETWORK: &str = "docker.Network";
 
 /// Network of a machine.
 #[derive(Debug, Clone)]
-pub(crate) struct Place {
+pub(crate) struct MachineNetwork {
     /// Its name in Docker.
     pub(crate) name: String,
     /// The IP addresses for machines.
@@ -27,10 +27,10 @@ pub(crate) struct Place {
 }
 
 /// Converts a network of Docker. None if it has no IPv4 subnet.
-pub(crate) fn place_of(network: &Network) -> Option<Place> {
+pub(crate) fn machine_network(network: &Network) -> Option<MachineNetwork> {
     let config = network.ipam.as_ref()?.config.as_ref()?.first()?;
     let subnet = config.ip_range.as_ref().or(config.subnet.as_ref())?.parse().ok()?;
-    Some(Place { name: network.name.clone()?, subnet })
+    Some(MachineNetwork { name: network.name.clone()?, subnet })
 }
 
 /// Returns the gateway's address in a subnet: the first one.

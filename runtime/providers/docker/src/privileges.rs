@@ -56,13 +56,13 @@ pub(crate) fn give(config: &mut HostConfig) {
     // capabilities.
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let last = std::fs::read_to_string("/proc/sys/kernel/cap_last_cap").unwrap_or_default();
-    give_within(config, &lacking(&status, &last));
+    grant_except(config, &lacking(&status, &last));
     config.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::PRIVATE);
     // A machine's /run is empty after each boot.
     config.tmpfs = Some([("/run".to_owned(), "exec,mode=755".to_owned())].into());
 }
 
-fn give_within(config: &mut HostConfig, lacking: &[&str]) {
+fn grant_except(config: &mut HostConfig, lacking: &[&str]) {
     if lacking.is_empty() {
         config.privileged = Some(true);
         return;
@@ -112,17 +112,17 @@ mod tests {
         assert_eq!(lacking("CapBnd:\t0000003fffffffff\n", "37\n"), [""; 0]);
         assert_eq!(lacking("nothing", "40"), [""; 0]);
         let mut full = HostConfig::default();
-        give_within(&mut full, &[]);
+        grant_except(&mut full, &[]);
         assert_eq!((full.privileged, full.cap_add), (Some(true), None));
         let mut less = HostConfig::default();
-        give_within(&mut less, &["SYS_RESOURCE"]);
+        grant_except(&mut less, &["SYS_RESOURCE"]);
         assert_eq!((less.privileged, less.cap_drop), (None, Some(vec!["SYS_RESOURCE".to_owned()])));
     }
 
     #[test]
     fn unknown_capabilities_are_not_dropped() {
         let mut host = HostConfig::default();
-        give_within(&mut host, &["SYS_RESOURCE", "PERFMON", "BPF"]);
+        grant_except(&mut host, &["SYS_RESOURCE", "PERFMON", "BPF"]);
         assert!(take_back_unknown(&mut host, "invalid CapDrop: unknown capability: \"CAP_PERFMON\""));
         assert!(!take_back_unknown(&mut host, "invalid CapDrop: unknown capability: \"CAP_PERFMON\""));
         assert!(!take_back_unknown(&mut host, "something else about CAP and BPF"));

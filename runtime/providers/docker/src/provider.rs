@@ -14,12 +14,12 @@ use kit_model::{
 };
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::addresses::Chosen;
+use crate::addresses::ReservedIps;
 use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, machine_id, refused};
 use crate::machines::{Creation, labels_of};
 use crate::records::{FORMED, RETIRED};
-use crate::seed::Given;
+use crate::seed::SeedFiles;
 use crate::{labels, names};
 
 /// The provider type of this crate.
@@ -35,7 +35,7 @@ pub struct DockerProvider {
     /// The socket as a path on the Engine's host, which managers get mounted. None on a manager whose provider does not name it: its
     /// own container shows it.
     host_socket: Option<PathBuf>,
-    chosen: Chosen,
+    chosen: ReservedIps,
     /// The first revision, for the machine that initializes the Swarm.
     revision: Mutex<Option<(RevisionId, Arc<[u8]>)>>,
     /// All secrets of the cluster, for the same machine.
@@ -46,7 +46,7 @@ pub struct DockerProvider {
 
 /// State of a member's machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum MachineStatus {
     /// Running.
     Running {
         /// The container's ID.
@@ -84,7 +84,7 @@ impl DockerProvider {
         Self {
             engine: Engine::at(socket),
             host_socket,
-            chosen: Chosen::default(),
+            chosen: ReservedIps::default(),
             revision: Mutex::new(None),
             secrets: Mutex::new(None),
             kitc: None,
@@ -105,12 +105,12 @@ impl DockerProvider {
     }
 
     /// Sets the first revision, which the first manager writes into the Swarm.
-    pub fn give_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
+    pub fn set_first_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
         *self.revision.lock().unwrap_or_else(PoisonError::into_inner) = Some((revision, bytes));
     }
 
     /// Sets all secrets of the cluster, by fingerprint, for the first manager.
-    pub fn give_secrets(&self, secrets: Secrets) {
+    pub fn set_first_secrets(&self, secrets: Secrets) {
         *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(secrets));
     }
 
@@ -118,17 +118,17 @@ impl DockerProvider {
     ///
     /// # Errors
     /// If Docker does not answer.
-    pub(crate) async fn standing(&self, cluster: &str, member: &Address) -> Result<Standing, EngineError> {
+    pub(crate) async fn machine_status(&self, cluster: &str, member: &Address) -> Result<MachineStatus, EngineError> {
         let cluster_claim = self.engine.cluster_claim(cluster).await;
         let cluster_claim = cluster_claim.map_err(|error| EngineError::Silent(error.to_string()))?;
         let Some(ClusterClaim { uid }) = cluster_claim else {
-            return Ok(Standing::Down(format!("cluster {cluster} does not exist")));
+            return Ok(MachineStatus::Down(format!("cluster {cluster} does not exist")));
         };
         let name = names::machine(&uid, member);
         let there = self.engine.container(&name).await?;
         let ours = |there: &ContainerInspectResponse| labels::ownership(&labels_of(there), &uid).is_some();
         let Some(there) = there.filter(ours) else {
-            return Ok(Standing::Down("machine not found".to_owned()));
+            return Ok(MachineStatus::Down("machine not found".to_owned()));
         };
         let machine = machine_id(there.id.as_deref());
         let state = there.state.as_ref();
@@ -136,11 +136,11 @@ impl DockerProvider {
             Some(ContainerStateStatusEnum::RUNNING) => {
                 let since = state.and_then(|state| state.started_at.clone()).unwrap_or_default();
                 let boot = labels_of(&there).get(labels::BOOT).and_then(|text| serde_json::from_str(text).ok());
-                Standing::Running { machine, since, boot }
+                MachineStatus::Running { machine, since, boot }
             }
-            Some(ContainerStateStatusEnum::PAUSED) => Standing::Frozen,
-            Some(other) => Standing::Down(format!("container {machine} is {other}")),
-            None => Standing::Down(format!("the state of container {machine} is unknown")),
+            Some(ContainerStateStatusEnum::PAUSED) => MachineStatus::Frozen,
+            Some(other) => MachineStatus::Down(format!("container {machine} is {other}")),
+            None => MachineStatus::Down(format!("the state of container {machine} is unknown")),
         })
     }
 
@@ -148,8 +148,8 @@ impl DockerProvider {
     ///
     /// # Errors
     /// If Docker does not answer; the reason.
-    pub async fn machine_of(&self, cluster: &str, member: &Address) -> Result<Standing, String> {
-        self.standing(cluster, member).await.map_err(|error| error.into_provider().message)
+    pub async fn machine_of(&self, cluster: &str, member: &Address) -> Result<MachineStatus, String> {
+        self.machine_status(cluster, member).await.map_err(|error| error.into_provider().message)
     }
 
     /// Reads the file at `path` on the machine of `member`. None if the file does not exist or the machine does not run.
@@ -158,9 +158,9 @@ impl DockerProvider {
     /// If Docker does not answer; the reason.
     pub async fn file_of(&self, cluster: &str, member: &Address, path: &str) -> Result<Option<Vec<u8>>, String> {
         let read = async {
-            match self.standing(cluster, member).await? {
-                Standing::Running { machine, .. } => self.engine.file_of(&machine, path).await,
-                Standing::Frozen | Standing::Down(_) => Ok(None),
+            match self.machine_status(cluster, member).await? {
+                MachineStatus::Running { machine, .. } => self.engine.file_of(&machine, path).await,
+                MachineStatus::Frozen | MachineStatus::Down(_) => Ok(None),
             }
         };
         read.await.map_err(|error| error.into_provider().message)
@@ -178,7 +178,7 @@ impl DockerProvider {
     async fn execute(&self, uid: &ClusterUid, action: &Action, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let engine = &self.engine;
         let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let given = Given { revision: None, secrets: secrets.as_deref(), setup: None, kitc: self.kitc.as_deref() };
+        let given = SeedFiles { revision: None, secrets: secrets.as_deref(), setup: None, kitc: self.kitc.as_deref() };
         match action {
             Action::CreateResource { address, instance, content, token, .. } => {
                 engine.create_network(uid, address, instance, content, token, call).await
@@ -191,7 +191,7 @@ impl DockerProvider {
                 let creation = Creation {
                     uid,
                     request,
-                    given: Given { revision: revision.as_deref(), ..given },
+                    given: SeedFiles { revision: revision.as_deref(), ..given },
                     host_socket: self.host_socket.as_deref(),
                     chosen: &self.chosen,
                 };

@@ -19,7 +19,7 @@ pub(crate) const RETIRED: &str = "retired";
 pub(crate) const ENDED: &str = "ended";
 
 /// Time for which the record of a terminated machine is kept, in seconds. No call for it is still running then.
-const ENDED_KEPT_S: u64 = 3600;
+const RECORD_RETENTION_S: u64 = 3600;
 
 /// A terminated machine.
 pub(crate) struct Ended {
@@ -147,7 +147,7 @@ impl Engine {
         let now_s = now_s();
         for volume in volumes.iter().filter(|volume| kind(volume) == Some(ENDED)) {
             let at_s = volume.labels.get(labels::AT_S).and_then(|text| text.parse::<u64>().ok());
-            let old = at_s.is_some_and(|at_s| now_s.saturating_sub(at_s) > ENDED_KEPT_S);
+            let old = at_s.is_some_and(|at_s| now_s.saturating_sub(at_s) > RECORD_RETENTION_S);
             // Errors do not matter: the next call tries again.
             if old && (call.ask().is_err() || self.remove_volume_named(&volume.name).await.is_err()) {
                 return;

@@ -19,7 +19,7 @@ const PIECE_BYTES: usize = 256 * 1024;
 /// Path of `kitc` on a machine.
 pub const KITC: &str = "/usr/local/bin/kitc";
 /// File that marks a copied `kitc`. It is copied before the program: if it exists and the machine never ran, the program may be incomplete.
-pub(crate) const KITC_GIVEN: &str = "/var/lib/kit/kitc-given";
+pub(crate) const KITC_COPIED: &str = "/var/lib/kit/kitc-given";
 /// Path of the boot document.
 pub const BOOT_DOCUMENT: &str = "/var/lib/kit/boot.json";
 /// Path of the first revision, on the machine that initializes the Swarm.
@@ -39,7 +39,7 @@ exec kitc boot /var/lib/kit/boot.json
 
 /// Optional files of a new machine.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Given<'a> {
+pub(crate) struct SeedFiles<'a> {
     /// The revision, for the machine that initializes the Swarm.
     pub(crate) revision: Option<&'a [u8]>,
     /// All secrets of the cluster, for the same machine.
@@ -54,7 +54,7 @@ pub(crate) struct Given<'a> {
 /// created at once.
 pub(crate) async fn archive(
     boot: &BootDocument,
-    given: Given<'_>,
+    given: SeedFiles<'_>,
 ) -> io::Result<impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static> {
     let mut files = small_files(boot, given)?;
     let program = match given.kitc {
@@ -83,7 +83,7 @@ pub(crate) async fn archive(
 }
 
 /// Returns the archive of all files except the program, without its end.
-fn small_files(boot: &BootDocument, given: Given<'_>) -> io::Result<Vec<u8>> {
+fn small_files(boot: &BootDocument, given: SeedFiles<'_>) -> io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     for directory in ["var/lib/kit/", "var/lib/cloud/", "var/lib/cloud/seed/"] {
         let mut header = header(0o755, 0);
@@ -97,7 +97,7 @@ fn small_files(boot: &BootDocument, given: Given<'_>) -> io::Result<Vec<u8>> {
     let setup = given.setup.map(|script| (SETUP, 0o600, script.as_bytes()));
     let secrets = given.secrets.map(Secrets::to_json);
     let secrets = secrets.as_deref().map(|bytes| (SECRETS, 0o600, bytes.as_slice()));
-    let mark = given.kitc.map(|_| (KITC_GIVEN, 0o600, [].as_slice()));
+    let mark = given.kitc.map(|_| (KITC_COPIED, 0o600, [].as_slice()));
     for (path, mode, bytes) in files.into_iter().chain(revision).chain(setup).chain(secrets).chain(mark) {
         archive.append_data(&mut header(mode, bytes.len() as u64), path.trim_start_matches('/'), bytes)?;
     }
@@ -123,7 +123,7 @@ mod tests {
 
     use super::*;
 
-    async fn bytes_of(boot: &BootDocument, given: Given<'_>) -> Vec<u8> {
+    async fn bytes_of(boot: &BootDocument, given: SeedFiles<'_>) -> Vec<u8> {
         let pieces: Vec<io::Result<Vec<u8>>> = archive(boot, given).await.unwrap().collect().await;
         pieces.into_iter().flat_map(Result::unwrap).collect()
     }
@@ -153,7 +153,7 @@ mod tests {
         std::fs::write(&path, &program).unwrap();
         let secrets = [("f1".to_owned(), SecretText::new("hunter2".to_owned()))].into_iter().collect();
         let given =
-            Given { revision: Some(b"the graph"), kitc: Some(&path), secrets: Some(&secrets), setup: Some("{}") };
+            SeedFiles { revision: Some(b"the graph"), kitc: Some(&path), secrets: Some(&secrets), setup: Some("{}") };
         let bytes = bytes_of(&boot, given).await;
         assert_eq!(bytes, bytes_of(&boot, given).await);
         assert_eq!(bytes.len() % 512, 0);
@@ -172,11 +172,11 @@ mod tests {
         assert_eq!(content_of(SETUP), b"{}");
         assert_eq!(Secrets::from_json(content_of(SECRETS)).unwrap(), secrets);
         assert!(found.iter().all(|(name, mode, _)| !name.starts_with("var/lib/kit/s") || *mode == 0o600));
-        let none = Given { revision: None, kitc: None, secrets: None, setup: None };
+        let none = SeedFiles { revision: None, kitc: None, secrets: None, setup: None };
         let less = bytes_of(&boot, none).await;
         let names = tar::Archive::new(less.as_slice()).entries().unwrap().count();
         assert_eq!(names, found.len() - 5);
         let place = |path: &str| found.iter().position(|(name, ..)| format!("/{name}") == path).unwrap();
-        assert!(place(KITC_GIVEN) < place(KITC));
+        assert!(place(KITC_COPIED) < place(KITC));
     }
 }

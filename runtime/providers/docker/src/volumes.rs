@@ -68,7 +68,7 @@ impl Engine {
                 && volume.labels.get(labels::TOKEN).is_some_and(|made| made == token.as_str())
         };
         if let Some(made) = volumes.iter().find(same_token) {
-            return made_before(made, &request);
+            return check_same_request(made, &request);
         }
         if records::says(&volumes, FORMED, &name) {
             // A new volume with the same name would look like the one that had the state.
@@ -85,7 +85,7 @@ impl Engine {
             .volume_once(&name, labels::of_ownership(&ownership, &request))
             .await
             .map_err(EngineError::into_outcome)?;
-        made_before(&made, &request)
+        check_same_request(&made, &request)
     }
 
     pub(crate) async fn attach(&self, uid: &ClusterUid, volume: &VolumeId, machine: &MachineId) -> Result<(), Outcome> {
@@ -158,7 +158,7 @@ impl Engine {
 }
 
 /// Checks that an existing volume was created by the same request.
-fn made_before(made: &EngineVolume, request: &ContentHash) -> Result<(), Outcome> {
+fn check_same_request(made: &EngineVolume, request: &ContentHash) -> Result<(), Outcome> {
     match made.labels.get(labels::REQUEST) {
         Some(same) if same == request.as_str() => Ok(()),
         Some(_) if made.labels.contains_key(labels::TOKEN) => Err(refused(

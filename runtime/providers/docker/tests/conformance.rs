@@ -45,7 +45,7 @@ impl CloudWorld for World {
         tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
     }
 
-    fn patience_ms(&self) -> u64 {
+    fn timeout_ms(&self) -> u64 {
         // Docker answers when a request is complete.
         2_000
     }

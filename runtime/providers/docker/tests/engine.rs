@@ -90,7 +90,7 @@ async fn new_machine_has_its_boot_files() {
     let kitc = directory.path().join("kitc");
     std::fs::write(&kitc, "#!/bin/sh\necho \"kitc $*\" > /var/lib/kit/ran\n").expect("written");
     let given = provider_at(&world.host).with_kitc(&kitc);
-    given.give_revision("sha256:1".into(), b"the graph".as_slice().into());
+    given.set_first_revision("sha256:1".into(), b"the graph".as_slice().into());
     let call = Call {
         id: CallId(1),
         address: "managers.m1".into(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kit_graph::Instance;
 use kit_model::{
-    Address, BootDocument, BootFinding, BootId, ClusterUid, ContentHash, Generation, MachineId, MachineState, NodeId,
+    Address, BootDocument, BootId, BootReport, ClusterUid, ContentHash, Generation, MachineId, MachineState, NodeId,
     OwnershipTags, ResourceId, SnapshotId, Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
@@ -107,7 +107,7 @@ pub struct SimMachine {
     /// Failure that only a reboot can repair.
     pub broken: Option<String>,
     /// Result of the last boot.
-    pub finding: Option<BootFinding>,
+    pub finding: Option<BootReport>,
     /// The machine's node in the Swarm.
     pub(crate) node: Option<Key>,
     /// Swarm state on the root disk, if the machine has no volume.
@@ -257,7 +257,7 @@ impl SimMachine {
     /// True if Docker may be started: the boot did not refuse it, and the disk exists.
     #[must_use]
     pub const fn may_run_engine(&self) -> bool {
-        self.booted && self.broken.is_none() && !matches!(self.finding, Some(BootFinding::Refused(_)))
+        self.booted && self.broken.is_none() && !matches!(self.finding, Some(BootReport::Refused(_)))
     }
 
     /// True if the machine cannot reach the others of its network.

@@ -205,7 +205,7 @@ fn docker_does_not_start_on_a_foreign_volume() {
     cluster.pass(MINUTE);
     let machine = cluster.cloud.machine(&machine).unwrap();
     assert_eq!(machine.engine, Engine::Dead);
-    assert!(matches!(machine.finding, Some(kit_model::BootFinding::Refused(_))));
+    assert!(matches!(machine.finding, Some(kit_model::BootReport::Refused(_))));
 }
 
 #[test]

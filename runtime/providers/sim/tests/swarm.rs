@@ -5,7 +5,7 @@ mod cluster;
 use cluster::{MINUTE, TestCluster, exact, instance, ip, member};
 use kit_graph::Value;
 use kit_model::{
-    Action, Address, Availability, BootFinding, CommitResult, Leadership, NewNodeReason, NodeRole, NodeState, Outcome,
+    Action, Address, Availability, BootReport, CommitResult, Leadership, NewNodeReason, NodeRole, NodeState, Outcome,
     Reachability, StoreError,
 };
 use kit_sim::{CloudFault, Sender, SimSettings};
@@ -186,9 +186,9 @@ fn erased_volume_with_state_is_not_formatted() {
     cluster.pass(MINUTE);
     assert_eq!(cluster.node(number).state, NodeState::Down);
     let leader = member(cluster.leader());
-    let findings = cluster.cloud.boot_findings(&leader, cluster.now);
+    let findings = cluster.cloud.boot_reports(&leader, cluster.now);
     let found = findings.iter().find(|(address, _)| *address == member(number)).map(|(_, found)| found);
-    assert!(matches!(found, Some(BootFinding::Refused(_))), "{findings:?}");
+    assert!(matches!(found, Some(BootReport::Refused(_))), "{findings:?}");
     assert!(
         cluster.cloud.volumes().all(|volume| volume.disk.formatted != (volume.ownership.address == member(number)))
     );
@@ -308,8 +308,8 @@ fn expired_certificate_makes_a_new_node() {
     cluster.inject(CloudFault::Reboot(member(number)));
     cluster.pass(MINUTE);
     let leader = member(cluster.leader());
-    let findings = cluster.cloud.boot_findings(&leader, cluster.now);
-    assert!(findings.contains(&(member(number), BootFinding::NewNode(NewNodeReason::CertificateExpired))));
+    let findings = cluster.cloud.boot_reports(&leader, cluster.now);
+    assert!(findings.contains(&(member(number), BootReport::NewNode(NewNodeReason::CertificateExpired))));
 }
 
 #[test]

@@ -4,7 +4,7 @@ use kit_model::{
     Action, Address, Approval, Authority, ClusterState, Epoch, LeaseState, MachineId, MachineRequest, NodeRole, Token,
 };
 
-use super::Moment;
+use super::CheckInput;
 use crate::history::{Actor, Event, Purpose, SentCall, Span};
 
 /// Tolerance for clocks with different speeds during one lease.
@@ -16,7 +16,7 @@ const MAX_UNNOTICED_FORMED_MS: u64 = 15_000;
 /// Time until a recovery must know that enough managers run again: one listing, and the requests that were already sent.
 const MAX_UNNOTICED_QUORUM_MS: u64 = 30_000;
 
-pub(super) fn i8(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i8(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let (sender, result) = match (&sent.by, sent.call.authority) {
         (Actor::Controller { member, .. }, Authority::Lease(epoch)) => {
@@ -36,7 +36,7 @@ pub(super) fn i8(moment: &Moment<'_>) -> Result<(), String> {
     result.map_err(|why| format!("\"{verb}\" for {address} was sent by {sender}, {why}"))
 }
 
-fn in_lease(moment: &Moment<'_>, sent: &SentCall, member: &Address, epoch: Epoch) -> Result<(), String> {
+fn in_lease(moment: &CheckInput<'_>, sent: &SentCall, member: &Address, epoch: Epoch) -> Result<(), String> {
     // I11 checks that the epoch is committed.
     let Some(committed) = moment.history.epochs.get(&epoch) else { return Ok(()) };
     let state = &committed.state;
@@ -79,7 +79,7 @@ const fn is_for_recovery(action: &Action) -> bool {
 }
 
 /// Checks that a condition holds, or ended so recently that the sender may not know it.
-fn check_span(moment: &Moment<'_>, span: Option<Span>) -> Result<u64, String> {
+fn check_span(moment: &CheckInput<'_>, span: Option<Span>) -> Result<u64, String> {
     match span {
         None => Err("although there always was a quorum".to_owned()),
         Some((_, Some(until_ms))) if moment.at_ms > until_ms + MAX_UNNOTICED_QUORUM_MS => {
@@ -89,7 +89,7 @@ fn check_span(moment: &Moment<'_>, span: Option<Span>) -> Result<u64, String> {
     }
 }
 
-fn in_recovery(moment: &Moment<'_>, sent: &SentCall) -> Result<(), String> {
+fn in_recovery(moment: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
     if !is_for_recovery(&sent.call.action) {
         return Err("which may not send it".to_owned());
     }
@@ -102,7 +102,7 @@ fn in_recovery(moment: &Moment<'_>, sent: &SentCall) -> Result<(), String> {
     Ok(())
 }
 
-fn by_operator(moment: &Moment<'_>, sent: &SentCall, purpose: Purpose, authority: Authority) -> Result<(), String> {
+fn by_operator(moment: &CheckInput<'_>, sent: &SentCall, purpose: Purpose, authority: Authority) -> Result<(), String> {
     if authority != Authority::Operator {
         return Err("as a controller".to_owned());
     }
@@ -121,7 +121,7 @@ fn by_operator(moment: &Moment<'_>, sent: &SentCall, purpose: Purpose, authority
 }
 
 /// Checks that an operator may terminate the machine of the only manager.
-fn in_outage(moment: &Moment<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
+fn in_outage(moment: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
     let group = moment.history.spec().and_then(|spec| spec.leader_group());
     if group.is_none_or(|group| group.members.as_slice() != [address.clone()]) || moment.cloud.voters().len() > 1 {
         return Err("although it is not the only manager".to_owned());
@@ -136,7 +136,7 @@ fn in_outage(moment: &Moment<'_>, address: &Address, machine: &MachineId) -> Res
     Ok(())
 }
 
-pub(super) fn i11(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i11(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Authority::Lease(epoch) = sent.call.authority else { return Ok(()) };
     let result = match moment.history.epochs.get(&epoch) {
@@ -147,7 +147,7 @@ pub(super) fn i11(moment: &Moment<'_>) -> Result<(), String> {
     result.map_err(|why| format!("\"{verb}\" for {address} was sent in epoch {epoch}, which {why}"))
 }
 
-fn is_recorded(moment: &Moment<'_>, sent: &SentCall, state: &ClusterState) -> Result<(), String> {
+fn is_recorded(moment: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -> Result<(), String> {
     let address = &sent.call.address;
     let operation = state.operations.get(address);
     let intent = state.intent(address);
@@ -186,7 +186,7 @@ fn is_recorded(moment: &Moment<'_>, sent: &SentCall, state: &ClusterState) -> Re
     }
 }
 
-pub(super) fn i12(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i12(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Some((token, request)) = token_of(&sent.call.action) else { return Ok(()) };
     if let Some(former) = moment.history.tokens.get(token).filter(|former| **former != request) {
@@ -223,7 +223,7 @@ pub(crate) fn token_of(action: &Action) -> Option<(&Token, String)> {
     }
 }
 
-pub(super) fn i13(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i13(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
     let state = match sent.call.authority {

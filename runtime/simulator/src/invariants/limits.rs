@@ -7,7 +7,7 @@ use kit_model::{
     Role,
 };
 
-use super::Moment;
+use super::CheckInput;
 use crate::history::Event;
 
 /// Time until the leader must know that a worker is down.
@@ -19,7 +19,7 @@ const DRAIN_TOLERANCE_MS: u64 = 20_000;
 /// Maximum number of identical requests without an effect.
 const MAX_REPEATS: u32 = 3;
 
-pub(super) fn i15(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i15(moment: &CheckInput<'_>) -> Result<(), String> {
     match moment.event {
         Event::Sending(sent) => match &sent.call.action {
             // I4 checks members with an IP address.
@@ -32,7 +32,7 @@ pub(super) fn i15(moment: &Moment<'_>) -> Result<(), String> {
     }
 }
 
-fn check_surplus(moment: &Moment<'_>, request: &MachineRequest) -> Result<(), String> {
+fn check_surplus(moment: &CheckInput<'_>, request: &MachineRequest) -> Result<(), String> {
     let (address, token) = (&request.address, &request.token);
     let Some(state) = moment.history.state.as_deref() else { return Ok(()) };
     let revisions = state.revisions().filter(|it| **it == state.revision || !state.history.contains(it));
@@ -53,7 +53,7 @@ fn check_surplus(moment: &Moment<'_>, request: &MachineRequest) -> Result<(), St
 }
 
 /// Checks that a worker was drained before an update or its removal.
-fn check_drained(moment: &Moment<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
+fn check_drained(moment: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
     let operation = moment.history.state.as_ref().and_then(|state| state.operations.get(address));
     if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove)) {
         return Ok(());
@@ -79,7 +79,7 @@ fn check_drained(moment: &Moment<'_>, address: &Address, machine: &MachineId) ->
 }
 
 /// Checks that an update does not make too many workers unavailable.
-fn check_budget(moment: &Moment<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
+fn check_budget(moment: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
     let Some(spec) = moment.history.specs.get(&new.revision) else { return Ok(()) };
     let down_since = &moment.history.worker_down_since;
     for group in spec.groups.values().filter(|group| group.role != Role::Manager) {
@@ -110,7 +110,7 @@ fn check_budget(moment: &Moment<'_>, old: Option<&ClusterState>, new: &ClusterSt
     Ok(())
 }
 
-pub(super) fn i16(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i16(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
     let creations = moment.history.creations.get(&request.address).into_iter().flatten();
@@ -121,7 +121,7 @@ pub(super) fn i16(moment: &Moment<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i21(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i21(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Executed { sent, .. } = moment.event else { return Ok(()) };
     match moment.history.repeats.get(&sent.call.address) {
         Some(repeat) if repeat.count > MAX_REPEATS => Err(format!(

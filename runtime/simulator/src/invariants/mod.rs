@@ -24,11 +24,11 @@ pub struct Invariant {
     pub name: &'static str,
     /// The forbidden condition.
     pub never: &'static str,
-    check: fn(&Moment<'_>) -> Result<(), String>,
+    check: fn(&CheckInput<'_>) -> Result<(), String>,
 }
 
 /// One event of a run, and the state at that time.
-pub(crate) struct Moment<'a> {
+pub(crate) struct CheckInput<'a> {
     pub(crate) at_ms: u64,
     pub(crate) event: Event<'a>,
     pub(crate) cloud: &'a SimCloud,
@@ -38,7 +38,7 @@ pub(crate) struct Moment<'a> {
 
 /// Broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq, serde::Serialize)]
-pub struct Breach {
+pub struct InvariantViolation {
     /// Name of the invariant, such as `I1`.
     pub invariant: &'static str,
     /// The forbidden condition.
@@ -49,7 +49,7 @@ pub struct Breach {
     pub what: String,
 }
 
-impl fmt::Display for Breach {
+impl fmt::Display for InvariantViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (never: {}): {}", self.invariant, self.never, self.what)
     }
@@ -100,10 +100,10 @@ pub(crate) const I14: &str = "different plans for the same observation";
 pub(crate) const I21_END: &str = "a cluster that does not converge after the last fault";
 
 /// Returns all invariants that are broken now.
-pub(crate) fn check(moment: &Moment<'_>) -> Vec<Breach> {
+pub(crate) fn check(moment: &CheckInput<'_>) -> Vec<InvariantViolation> {
     let broken = INVARIANTS.iter().filter_map(|invariant| Some((invariant, (invariant.check)(moment).err()?)));
     broken
-        .map(|(invariant, what)| Breach {
+        .map(|(invariant, what)| InvariantViolation {
             invariant: invariant.name,
             never: invariant.never,
             at_ms: moment.at_ms,
@@ -117,7 +117,7 @@ fn is_unmanaged(machine: &MachineId) -> bool {
     !machine.as_str().starts_with("i-")
 }
 
-impl Moment<'_> {
+impl CheckInput<'_> {
     /// Returns the member of a machine.
     fn member_of(&self, machine: &MachineId) -> Option<&Address> {
         self.cloud.machine(machine).map(|machine| &machine.ownership.address)

@@ -8,7 +8,7 @@ use kit_model::{
 };
 use kit_sim::SimMachine;
 
-use super::Moment;
+use super::CheckInput;
 use crate::history::{Actor, Event, SentCall, View, Write};
 
 /// Delay from which a request is late: longer than a lease.
@@ -18,7 +18,7 @@ const LATE_MS: u64 = 10_000;
 const CLOCK_TOLERANCE_MS: u64 = 3_000;
 
 /// Returns a live machine of a member that gets a new one.
-fn rival<'a>(moment: &'a Moment<'_>, sent: &SentCall) -> Option<&'a SimMachine> {
+fn rival<'a>(moment: &'a CheckInput<'_>, sent: &SentCall) -> Option<&'a SimMachine> {
     let Action::CreateMachine(request) = &sent.call.action else { return None };
     let operation = moment.history.state.as_deref().and_then(|state| state.operations.get(&request.address));
     // The former machine of a slot may still be shutting down, because a slot has no IP address of its own.
@@ -31,7 +31,7 @@ fn rival<'a>(moment: &'a Moment<'_>, sent: &SentCall) -> Option<&'a SimMachine> 
 }
 
 /// Returns the observation that a request is based on.
-fn view_of<'a>(moment: &'a Moment<'_>, sent: &'a SentCall) -> &'a View {
+fn view_of<'a>(moment: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a View {
     if let (Actor::Controller { member, .. }, Authority::Lease(epoch)) = (&sent.by, sent.call.authority)
         && let Some(write) = moment.history.write(member, epoch)
     {
@@ -44,7 +44,7 @@ fn state_in(inventory: Option<&Inventory>, machine: &MachineId) -> Option<Machin
     inventory?.machines.iter().find(|found| found.id == *machine).map(|found| found.state)
 }
 
-pub(super) fn i10(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i10(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let view = view_of(moment, sent);
     let inventory = view.inventory.as_deref();
@@ -91,7 +91,7 @@ pub(super) fn i10(moment: &Moment<'_>) -> Result<(), String> {
 }
 
 /// Checks that no second machine is created for a member although the listing showed the first one. Part of I4.
-pub(super) fn second_machine(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn second_machine(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Some(machine) = rival(moment, sent) else { return Ok(()) };
     match state_in(view_of(moment, sent).inventory.as_deref(), &machine.id) {
@@ -106,7 +106,7 @@ pub(super) fn second_machine(moment: &Moment<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i17(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i17(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Action::RemoveNode { node } = &sent.call.action else { return Ok(()) };
     let Some(found) = moment.cloud.node(node) else { return Ok(()) };
@@ -126,7 +126,7 @@ pub(super) fn i17(moment: &Moment<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i19(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i19(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Executed { sent, outcome: Outcome::Done, late_ms, was_ready } = moment.event else { return Ok(()) };
     if late_ms < LATE_MS {
         return Ok(());
@@ -155,7 +155,7 @@ pub(super) fn i19(moment: &Moment<'_>) -> Result<(), String> {
     harm.map_or(Ok(()), |harm| Err(format!("\"{verb}\" arrived {} s late: {harm}", late_ms / 1000)))
 }
 
-pub(super) fn i22(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i22(moment: &CheckInput<'_>) -> Result<(), String> {
     match moment.event {
         Event::Sending(sent) => {
             let Some(machine) = rival(moment, sent) else { return Ok(()) };
@@ -216,7 +216,12 @@ impl Decision<'_> {
     }
 
     /// Checks that a running machine is rebooted or terminated only if its node is known to be down.
-    fn check_health(&self, moment: &Moment<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
+    fn check_health(
+        &self,
+        moment: &CheckInput<'_>,
+        old: Option<&ClusterState>,
+        new: &ClusterState,
+    ) -> Result<(), String> {
         let Self { address, operation, write, .. } = self;
         let history = moment.history;
         let inventory = write.view.inventory.as_deref();

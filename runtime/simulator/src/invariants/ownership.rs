@@ -2,10 +2,10 @@
 
 use kit_model::{Action, Approval, Authority, MachineId};
 
-use super::{Moment, is_unmanaged, observations};
+use super::{CheckInput, is_unmanaged, observations};
 use crate::history::Event;
 
-pub(super) fn i3(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i3(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return reported(moment, "I3") };
     let Action::ForceDetach { volume, machine } = &sent.call.action else { return Ok(()) };
     match moment.cloud.machine(machine).filter(|holder| !holder.state.is_terminal()) {
@@ -18,7 +18,7 @@ pub(super) fn i3(moment: &Moment<'_>) -> Result<(), String> {
 }
 
 /// Returns what the simulated cloud itself reported about this invariant.
-pub(super) fn reported(moment: &Moment<'_>, invariant: &str) -> Result<(), String> {
+pub(super) fn reported(moment: &CheckInput<'_>, invariant: &str) -> Result<(), String> {
     if matches!(moment.event, Event::Committed { .. } | Event::Sending(_)) {
         return Ok(());
     }
@@ -26,7 +26,7 @@ pub(super) fn reported(moment: &Moment<'_>, invariant: &str) -> Result<(), Strin
     violations.find(|violation| violation.invariant == invariant).map_or(Ok(()), |found| Err(found.what.clone()))
 }
 
-pub(super) fn i4(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i4(moment: &CheckInput<'_>) -> Result<(), String> {
     let sent = match moment.event {
         Event::Sending(_) => return observations::second_machine(moment),
         Event::Executed { sent, .. } => sent,
@@ -43,7 +43,7 @@ pub(super) fn i4(moment: &Moment<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i5(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i5(moment: &CheckInput<'_>) -> Result<(), String> {
     match moment.event {
         Event::Sending(sent) => match &sent.call.action {
             Action::TerminateMachine { machine } | Action::RebootMachine { machine } if is_unmanaged(machine) => {
@@ -71,7 +71,7 @@ pub(super) fn i5(moment: &Moment<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i6(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i6(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Action::RetireVolume { volume } = &sent.call.action else { return Ok(()) };
     let Some(found) = moment.cloud.volume(volume) else { return Ok(()) };
@@ -92,11 +92,11 @@ pub(super) fn i6(moment: &Moment<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i7(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i7(moment: &CheckInput<'_>) -> Result<(), String> {
     reported(moment, "I7")
 }
 
-pub(super) fn i18(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i18(moment: &CheckInput<'_>) -> Result<(), String> {
     if let Event::Sending(sent) = moment.event
         && let Action::AttachVolume { volume, machine } = &sent.call.action
         && let Some(owner) = moment.cloud.volume(volume).map(|volume| &volume.ownership.address)
@@ -107,7 +107,7 @@ pub(super) fn i18(moment: &Moment<'_>) -> Result<(), String> {
     reported(moment, "I18")
 }
 
-pub(super) fn i9(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i9(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let action = &sent.call.action;
     let error = |id: &str| Err(format!("\"{}\" for {id}, which does not have this cluster's tags", action.verb()));

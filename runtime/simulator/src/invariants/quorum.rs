@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use kit_model::{Action, Address, Approval, Authority, MachineId, NodeRole, Operation};
 use kit_sim::SimNode;
 
-use super::Moment;
+use super::CheckInput;
 use crate::history::{Actor, Event, SentCall};
 
 /// Time until the leader must know that a voter is down: missed heartbeats, an observation, a write, and a lease.
@@ -15,7 +15,7 @@ const MAX_UNNOTICED_MS: u64 = 60_000;
 const CLOCK_TOLERANCE_MS: u64 = 2_000;
 
 /// Returns the manager that Kit is about to disrupt, and how.
-pub(crate) fn disruption(moment: &Moment<'_>) -> Option<(Address, &'static str)> {
+pub(crate) fn disruption(moment: &CheckInput<'_>) -> Option<(Address, &'static str)> {
     match moment.event {
         Event::Sending(sent) => disrupted(moment, sent),
         Event::TransferringLeadership { member, .. } => Some((member.clone(), "stopped")),
@@ -23,7 +23,7 @@ pub(crate) fn disruption(moment: &Moment<'_>) -> Option<(Address, &'static str)>
     }
 }
 
-fn disrupted(moment: &Moment<'_>, sent: &SentCall) -> Option<(Address, &'static str)> {
+fn disrupted(moment: &CheckInput<'_>, sent: &SentCall) -> Option<(Address, &'static str)> {
     let voters = moment.cloud.voters();
     let of_machine = |machine: &MachineId, what| {
         let found = moment.cloud.machine(machine)?;
@@ -44,7 +44,7 @@ fn disrupted(moment: &Moment<'_>, sent: &SentCall) -> Option<(Address, &'static 
 }
 
 /// True if a voter joined at the address of another one so recently that the leader may not know it.
-fn has_just_joined(moment: &Moment<'_>, voter: &SimNode, voters: &[SimNode]) -> bool {
+fn has_just_joined(moment: &CheckInput<'_>, voter: &SimNode, voters: &[SimNode]) -> bool {
     let since = |voter: &SimNode| moment.history.voter_since.get(&voter.id).copied().unwrap_or(moment.at_ms);
     let since_ms = since(voter);
     moment.at_ms.saturating_sub(since_ms) < MAX_UNNOTICED_MS
@@ -55,7 +55,7 @@ const fn majority(entries: usize) -> usize {
     entries / 2 + 1
 }
 
-pub(super) fn i1(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i1(moment: &CheckInput<'_>) -> Result<(), String> {
     let Some((address, what)) = disruption(moment) else { return Ok(()) };
     let voters = moment.cloud.voters();
     let answers = |voter: &&SimNode| {
@@ -103,7 +103,7 @@ pub(super) fn i1(moment: &Moment<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i2(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i2(moment: &CheckInput<'_>) -> Result<(), String> {
     let Some((address, what)) = disruption(moment) else { return Ok(()) };
     let history = moment.history;
     // The disruption of a manager that is down stops nothing. It waits only for another one that is being repaired.
@@ -149,7 +149,7 @@ pub(super) fn i2(moment: &Moment<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i20(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i20(moment: &CheckInput<'_>) -> Result<(), String> {
     let Event::Sending(sent) = moment.event else { return Ok(()) };
     let Actor::Controller { member, machine: own } = &sent.by else { return Ok(()) };
     match &sent.call.action {
@@ -164,7 +164,7 @@ pub(super) fn i20(moment: &Moment<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i23(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i23(moment: &CheckInput<'_>) -> Result<(), String> {
     let Some(leader) = moment.history.spec().and_then(|spec| spec.leader.as_deref()) else { return Ok(()) };
     match moment.cloud.voters().iter().find(|voter| voter.address.group() != leader) {
         Some(worker) => Err(format!("{} of {} votes", worker.id, worker.address)),

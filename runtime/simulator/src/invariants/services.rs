@@ -2,12 +2,12 @@
 
 use kit_model::{Action, Address, Authority};
 
-use super::Moment;
+use super::CheckInput;
 use super::ownership::reported;
 use crate::history::{Actor, Event, SentCall};
 
 /// A member may only be stopped if the others have a majority, as far as the leader knew.
-pub(super) fn i24(moment: &Moment<'_>) -> Result<(), String> {
+pub(super) fn i24(moment: &CheckInput<'_>) -> Result<(), String> {
     reported(moment, "I24")?;
     let Event::Sending(SentCall { by: Actor::Controller { member, .. }, call, .. }) = moment.event else {
         return Ok(());

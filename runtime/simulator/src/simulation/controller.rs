@@ -135,7 +135,7 @@ pub(super) fn check_determinism(
     let specs: Specs = history.specs.values().cloned().collect();
     let uid = Some(state.value.uid.clone());
     let me = ControllerIdentity { member: status.member.clone(), boot_id: "".into(), uid };
-    let services = service_reports(&seen.boot_findings);
+    let services = service_reports(&seen.boot_reports);
     let swarm = SwarmView { services, ..identify_nodes(swarm, inventory) };
     let planned = plan(&specs, inventory, &swarm, &state.value, reconcile_state, &history.policy, &me, now);
     let steps =

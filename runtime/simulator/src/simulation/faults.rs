@@ -7,7 +7,7 @@ use kit_model::{Action, Address, Authority, Call, CallId, Level, Now, SnapshotId
 use kit_sim::{CloudFault, Engine, Sender};
 
 use super::controller::PendingFault;
-use super::operator::{Change, Resumed};
+use super::operator::{Change, ResumeOptions};
 use super::{Simulation, Task};
 use crate::fault::{Fault, FaultKind, Target};
 use crate::run::Who;
@@ -235,7 +235,7 @@ impl Simulation {
             (FaultKind::Capacity, _) => self.inject(&CloudFault::Capacity),
             (FaultKind::PartialListing, _) => self.has_partial_listings = false,
             (FaultKind::Pause, _) => {
-                self.operator.changes.push_back(Change::Resume(Resumed::default()));
+                self.operator.changes.push_back(Change::Resume(ResumeOptions::default()));
                 self.check_as_operator(0);
             }
             (FaultKind::Cut | FaultKind::Isolate, Some(target)) => self.inject(&CloudFault::Mend(target)),

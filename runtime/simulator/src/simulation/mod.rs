@@ -19,7 +19,7 @@ use kit_sim::{SimCloud, SimSettings, Span};
 use crate::cluster::SimulatedCluster;
 use crate::fault::{Fault, Origin, Shape};
 use crate::history::{self, History, SentCall};
-use crate::invariants::{self, Breach, Moment};
+use crate::invariants::{self, CheckInput, InvariantViolation};
 use crate::random::{Random, Stream};
 use crate::run::{CONVERGENCE_BOUND_MS, Timeline, Who};
 use controller::{Controller, StateVolume};
@@ -130,13 +130,13 @@ pub(crate) struct Simulation {
     ready_ms: Option<u64>,
     history: History,
     tracker: Tracker,
-    pub(crate) breach: Option<Breach>,
-    also_broken: Vec<Breach>,
+    pub(crate) violation: Option<InvariantViolation>,
+    also_broken: Vec<InvariantViolation>,
     pub(crate) timeline: Timeline,
     /// Number of events that controllers handled.
     decisions: u64,
     /// Number of requests that have not arrived yet.
-    requests_under_way: usize,
+    requests_in_flight: usize,
     has_partial_listings: bool,
     /// Members without a running Docker Engine.
     without_docker: BTreeSet<Address>,
@@ -169,11 +169,11 @@ impl Simulation {
             ready_ms: None,
             history,
             tracker: Tracker::default(),
-            breach: None,
+            violation: None,
             also_broken: Vec::new(),
             timeline,
             decisions: 0,
-            requests_under_way: 0,
+            requests_in_flight: 0,
             has_partial_listings: false,
             without_docker: BTreeSet::new(),
             unmanaged_ips: BTreeSet::new(),
@@ -269,7 +269,7 @@ impl Simulation {
     /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster that stays unhealthy breaks I21.
     pub(crate) fn run_until_converged(&mut self) {
         let until_ms = self.faults_over_ms + CONVERGENCE_BOUND_MS;
-        while self.breach.is_none() && self.steps < MAX_STEPS {
+        while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
             let next_task = self.tasks.first_key_value().map(|(key, _)| key.0);
             let next_change = self.cloud.next_event_ms();
@@ -286,14 +286,14 @@ impl Simulation {
                 self.execute(task);
             }
             self.track_changes();
-            if self.at_ms >= self.faults_over_ms && self.requests_under_way == 0 && self.is_converged() {
+            if self.at_ms >= self.faults_over_ms && self.requests_in_flight == 0 && self.is_converged() {
                 return;
             }
         }
-        if self.breach.is_none() {
+        if self.violation.is_none() {
             let minutes = self.at_ms.saturating_sub(self.faults_over_ms) / 60_000;
             let what = format!("{minutes} min after the last fault: {}", self.describe_missing());
-            self.report_breach("I21", invariants::I21_END, what);
+            self.report_violation("I21", invariants::I21_END, what);
         }
     }
 
@@ -364,7 +364,7 @@ impl Simulation {
             }
         }
         if let Some(what) = differs {
-            self.report_breach("I14", invariants::I14, what);
+            self.report_violation("I14", invariants::I14, what);
         }
         for effect in effects {
             self.perform(member, process, effect);
@@ -372,26 +372,26 @@ impl Simulation {
     }
 
     /// State for the invariants after an event.
-    const fn moment<'a>(&'a self, event: history::Event<'a>) -> Moment<'a> {
-        Moment { at_ms: self.at_ms, event, cloud: &self.cloud, uid: &self.uid, history: &self.history }
+    const fn moment<'a>(&'a self, event: history::Event<'a>) -> CheckInput<'a> {
+        CheckInput { at_ms: self.at_ms, event, cloud: &self.cloud, uid: &self.uid, history: &self.history }
     }
 
     fn check_invariants(&mut self, event: history::Event<'_>) {
-        if self.breach.is_none() {
-            for breach in invariants::check(&self.moment(event)) {
-                self.report_breach(breach.invariant, breach.never, breach.what);
+        if self.violation.is_none() {
+            for violation in invariants::check(&self.moment(event)) {
+                self.report_violation(violation.invariant, violation.never, violation.what);
             }
         }
     }
 
-    fn report_breach(&mut self, invariant: &'static str, never: &'static str, what: String) {
-        let breach = Breach { invariant, never, at_ms: self.at_ms, what };
+    fn report_violation(&mut self, invariant: &'static str, never: &'static str, what: String) {
+        let violation = InvariantViolation { invariant, never, at_ms: self.at_ms, what };
         let who = Who::Invariant(invariant);
-        self.timeline.add(self.at_ms, who, "broken", Level::Error, None, || breach.to_string());
-        if self.breach.is_none() {
-            self.breach = Some(breach);
+        self.timeline.add(self.at_ms, who, "broken", Level::Error, None, || violation.to_string());
+        if self.violation.is_none() {
+            self.violation = Some(violation);
         } else {
-            self.also_broken.push(breach);
+            self.also_broken.push(violation);
         }
     }
 }

@@ -13,7 +13,7 @@ use kit_planner::{
 use kit_sim::Sender;
 
 use super::{Simulation, Task};
-use crate::cluster::Edition;
+use crate::cluster::ClusterChanges;
 use crate::history::{Actor, Purpose, SentCall, View};
 use crate::run::Who;
 
@@ -33,16 +33,16 @@ const CALL_MS: u64 = 120;
 /// Change that the operator commits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Change {
-    Commit(Edition),
+    Commit(ClusterChanges),
     Rollback,
     Pause,
-    Resume(Resumed),
+    Resume(ResumeOptions),
     Order(Address, Option<SnapshotId>),
 }
 
 /// Options of `kitc resume`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Resumed {
+pub(super) struct ResumeOptions {
     address: Option<Address>,
     replace_volume: bool,
     outage: bool,
@@ -52,11 +52,11 @@ pub(super) struct Resumed {
 /// State of the operator.
 #[derive(Debug, Clone)]
 pub(super) struct Operator {
-    edition: Edition,
+    edition: ClusterChanges,
     /// Changes to commit, in order.
     pub(super) changes: VecDeque<Change>,
     /// Problems that need an operator, and the number of checks with each.
-    problems: BTreeMap<Resumed, u32>,
+    problems: BTreeMap<ResumeOptions, u32>,
     /// Number of checks without a leader.
     leaderless: u32,
     is_recovering: bool,
@@ -67,7 +67,7 @@ pub(super) struct Operator {
     /// Number of scheduled checks. Only the last one is executed.
     checks: u64,
     is_formed: bool,
-    requests_under_way: usize,
+    requests_in_flight: usize,
     /// The revision that the cluster should have.
     pub(super) wanted: Arc<Spec>,
 }
@@ -75,7 +75,7 @@ pub(super) struct Operator {
 impl Operator {
     pub(super) fn new(wanted: Arc<Spec>) -> Self {
         Self {
-            edition: Edition::FIRST,
+            edition: ClusterChanges::FIRST,
             changes: VecDeque::new(),
             problems: BTreeMap::new(),
             leaderless: 0,
@@ -85,20 +85,20 @@ impl Operator {
             retries: RetryTracker::default(),
             checks: 0,
             is_formed: false,
-            requests_under_way: 0,
+            requests_in_flight: 0,
             wanted,
         }
     }
 
     /// Changes the file of the cluster, and commits it.
-    pub(super) fn change(&mut self, change: impl FnOnce(&mut Edition)) {
+    pub(super) fn change(&mut self, change: impl FnOnce(&mut ClusterChanges)) {
         change(&mut self.edition);
         self.changes.push_back(Change::Commit(self.edition));
     }
 
     /// True if nothing is left to do.
     pub(super) fn is_done(&self) -> bool {
-        self.is_formed && self.changes.is_empty() && !self.is_recovering && self.requests_under_way == 0
+        self.is_formed && self.changes.is_empty() && !self.is_recovering && self.requests_in_flight == 0
     }
 }
 
@@ -145,7 +145,7 @@ impl Simulation {
             self.operator.is_formed = true;
             return self.log(Who::Operator, "formed", None, || "the Swarm leader continues".to_owned());
         }
-        if self.operator.requests_under_way == 0 {
+        if self.operator.requests_in_flight == 0 {
             let now = self.operator_now();
             let plan = bootstrap(self.cluster.spec(), &self.uid, &inventory, &mut self.operator.retries, now);
             self.send_as_operator(plan, &inventory, Purpose::Bootstrap);
@@ -178,15 +178,15 @@ impl Simulation {
             let view = View { inventory: Some(Arc::clone(inventory)), ..View::default() };
             let sent = Box::new(SentCall { at_ms: self.at_ms, by: Actor::Operator(purpose), call, view });
             self.note_sent(&sent);
-            self.operator.requests_under_way += 1;
-            self.requests_under_way += 1;
+            self.operator.requests_in_flight += 1;
+            self.requests_in_flight += 1;
             self.schedule(arrive_ms, Task::Execute { sent, process: 0, timeout_ms: None });
         }
     }
 
     /// Records the result of an operator's request.
     pub(super) fn note_answer(&mut self, call: &Call, outcome: Outcome) {
-        self.operator.requests_under_way = self.operator.requests_under_way.saturating_sub(1);
+        self.operator.requests_in_flight = self.operator.requests_in_flight.saturating_sub(1);
         let now = self.operator_now();
         self.operator.retries.answered(call, &outcome, now, &self.policy);
         if let Outcome::Refused(error) = outcome {
@@ -216,7 +216,9 @@ impl Simulation {
                 self.operator.wanted = wanted;
             }
             match change {
-                Change::Resume(Resumed { address: Some(address), .. }) => _ = self.history.creations.remove(address),
+                Change::Resume(ResumeOptions { address: Some(address), .. }) => {
+                    _ = self.history.creations.remove(address)
+                }
                 Change::Resume(_) => self.history.creations.clear(),
                 _ => {}
             }
@@ -261,7 +263,7 @@ impl Simulation {
                 Some((next, None, format!("orders a new {what} for {member}")))
             }
             Change::Resume(resumed) => {
-                let Resumed { address, replace_volume, outage, rejoin } = resumed;
+                let ResumeOptions { address, replace_volume, outage, rejoin } = resumed;
                 let chosen = |is_chosen: bool| address.iter().filter(|_| is_chosen).cloned().collect();
                 let what = Resume {
                     address: address.clone(),
@@ -296,22 +298,22 @@ impl Simulation {
     fn solve_problems(&mut self) {
         let is_over = self.at_ms >= self.faults_over_ms;
         let problem = |blocked: &BlockedCondition| {
-            let again = Resumed { address: blocked.address.clone(), ..Resumed::default() };
+            let again = ResumeOptions { address: blocked.address.clone(), ..ResumeOptions::default() };
             match &blocked.reason {
-                Condition::NewNode { keeps_disk: true, .. } => Some(Resumed { rejoin: true, ..again }),
+                Condition::NewNode { keeps_disk: true, .. } => Some(ResumeOptions { rejoin: true, ..again }),
                 Condition::VolumeDeleted { .. } | Condition::NewNode { .. } => {
-                    Some(Resumed { replace_volume: true, ..again })
+                    Some(ResumeOptions { replace_volume: true, ..again })
                 }
-                Condition::NeedsOutage => Some(Resumed { outage: true, ..again }),
+                Condition::NeedsOutage => Some(ResumeOptions { outage: true, ..again }),
                 Condition::PausedAfterFailures { .. } if is_over => Some(again),
                 Condition::UpdateStopped { because, .. } if is_over => {
-                    Some(Resumed { address: Some(because.clone()), ..Resumed::default() })
+                    Some(ResumeOptions { address: Some(because.clone()), ..ResumeOptions::default() })
                 }
-                Condition::Paused { .. } if is_over => Some(Resumed::default()),
+                Condition::Paused { .. } if is_over => Some(ResumeOptions::default()),
                 _ => None,
             }
         };
-        let problems: BTreeSet<Resumed> = self.blocked().iter().filter_map(problem).collect();
+        let problems: BTreeSet<ResumeOptions> = self.blocked().iter().filter_map(problem).collect();
         let operator = &mut self.operator;
         operator.problems.retain(|problem, _| problems.contains(problem));
         for problem in problems {
@@ -341,7 +343,7 @@ impl Simulation {
         let now = self.operator_now();
         match outage(&spec, &self.uid, &state, &inventory, &absent, &mut self.operator.retries, now) {
             None => self.operator.outage = None,
-            Some(plan) if self.operator.requests_under_way == 0 => {
+            Some(plan) if self.operator.requests_in_flight == 0 => {
                 self.send_as_operator(plan, &inventory, Purpose::Outage);
             }
             Some(_) => {}
@@ -373,7 +375,7 @@ impl Simulation {
                 "runs `kitc recover`, because the Swarm has no leader".to_owned()
             });
         }
-        if !self.operator.is_recovering || self.operator.requests_under_way > 0 {
+        if !self.operator.is_recovering || self.operator.requests_in_flight > 0 {
             return;
         }
         let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else { return };

@@ -50,7 +50,7 @@ impl Simulation {
                     state_unreadable: None,
                     inventory: None,
                     swarm: None,
-                    boot_findings: Vec::new(),
+                    boot_reports: Vec::new(),
                     cluster_claim: None,
                 });
                 let at_ms = self.at_ms + self.random.latency(LOCAL_MS);
@@ -134,13 +134,13 @@ impl Simulation {
             }
             Part::Swarm => {
                 seen.swarm = Some(self.cloud.nodes(&member, at_ms).map(Arc::new));
-                seen.boot_findings = self.cloud.boot_findings(&member, at_ms);
+                seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
                 let state =
                     seen.cluster_state.as_ref().ok().and_then(Option::as_ref).map(|cluster_state| &cluster_state.value);
                 if let Some((state, spec)) =
                     state.and_then(|state| Some((state, self.history.specs.get(&state.revision)?)))
                 {
-                    let orders = kit_planner::memberships(state, spec, &seen.boot_findings);
+                    let orders = kit_planner::memberships(state, spec, &seen.boot_reports);
                     self.cloud.order_services(&orders, at_ms);
                 }
                 None
@@ -285,7 +285,7 @@ impl Simulation {
             Some(PendingFault::CrashOnSend) => self.crash(member, "after it sent a request"),
             _ => {}
         }
-        self.requests_under_way += 1;
+        self.requests_in_flight += 1;
         self.schedule(arrive_ms, Task::Execute { sent: Box::new(sent), process, timeout_ms: lost });
     }
 
@@ -327,7 +327,7 @@ impl Simulation {
 
     /// Executes a request in the cloud or the Swarm.
     pub(super) fn execute_call(&mut self, sent: SentCall, process: u64, lost: Option<u64>) {
-        self.requests_under_way = self.requests_under_way.saturating_sub(1);
+        self.requests_in_flight = self.requests_in_flight.saturating_sub(1);
         let at_ms = self.at_ms;
         let was_ready = match &sent.call.action {
             Action::TerminateMachine { machine } | Action::RebootMachine { machine } => {
@@ -391,7 +391,7 @@ fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedClust
         None => {}
     }
     if let (Some(Ok(swarm)), Some(Ok(inventory))) = (&seen.swarm, &seen.inventory) {
-        let services = service_reports(&seen.boot_findings);
+        let services = service_reports(&seen.boot_reports);
         view.swarm = Some(Arc::new(SwarmView { services, ..identify_nodes(swarm, inventory) }));
     }
 }

@@ -95,7 +95,7 @@ impl Simulation {
         if self.cloud.changes() != self.tracker.changes {
             self.touch();
         }
-        if !std::mem::take(&mut self.tracker.has_changed) || self.breach.is_some() {
+        if !std::mem::take(&mut self.tracker.has_changed) || self.violation.is_some() {
             return;
         }
         self.repeat_faults();
@@ -453,7 +453,7 @@ impl Simulation {
         Run {
             seed,
             faults: faults.to_vec(),
-            breach: self.breach,
+            violation: self.violation,
             also_broken: self.also_broken,
             ready_ms: self.ready_ms,
             ended_ms: self.at_ms,

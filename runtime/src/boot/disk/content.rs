@@ -9,7 +9,7 @@ use kit_planner::FoundDisk;
 use tokio::process::Command;
 use tokio::time::timeout;
 
-use super::superblock::{self, Copy};
+use super::superblock::{self, Backup};
 use super::tools::TIME_LIMIT;
 
 /// Number of bytes that are read at the beginning and at the end of a disk, where partition tables and file systems have their signatures.
@@ -27,7 +27,7 @@ pub(super) struct Content {
     /// Size of its ext4 file system, if it has one.
     pub(super) file_system_bytes: Option<u64>,
     /// The superblock copy that was found, if the first superblock is missing.
-    pub(super) copy: Option<Copy>,
+    pub(super) copy: Option<Backup>,
 }
 
 pub(super) async fn observe(device: &Path) -> Result<Content, String> {
@@ -56,7 +56,7 @@ fn read(device: &PathBuf, told: Option<FoundDisk>) -> io::Result<Content> {
         Some(found) => (found, None),
         None if is_blank(&mut file, bytes)? => (FoundDisk::Blank, None),
         None => match superblock::copy_in(&file, bytes)? {
-            Some(copy) => (FoundDisk::Beheaded { uuid: copy.uuid.clone() }, Some(copy)),
+            Some(copy) => (FoundDisk::DamagedSuperblock { uuid: copy.uuid.clone() }, Some(copy)),
             None => (FoundDisk::Written, None),
         },
     };
@@ -87,12 +87,12 @@ async fn probe(device: &str) -> Result<String, String> {
 /// True if all bytes that are read are zero. A small device is read completely.
 fn is_blank(file: &mut File, length: u64) -> io::Result<bool> {
     let edge = EDGE_BYTES.min(length);
-    let mut places = vec![(0, edge), (length - edge, edge)];
-    places.extend((1..SAMPLES).map(|number| (length / SAMPLES * number, SAMPLE_BYTES)));
+    let mut samples = vec![(0, edge), (length - edge, edge)];
+    samples.extend((1..SAMPLES).map(|number| (length / SAMPLES * number, SAMPLE_BYTES)));
     // Superblock copies of a file system whose beginning was overwritten.
-    places.extend(superblock::places(length).into_iter().map(|copy| (copy.place(), SAMPLE_BYTES)));
+    samples.extend(superblock::backups(length).into_iter().map(|copy| (copy.offset(), SAMPLE_BYTES)));
     let mut piece = vec![0; 1 << 16];
-    for (from, bytes) in places {
+    for (from, bytes) in samples {
         file.seek(SeekFrom::Start(from))?;
         let mut part = file.by_ref().take(bytes);
         loop {
@@ -128,6 +128,6 @@ mod tests {
         // The superblock is at 1024, and 1024 bytes long.
         file.write_all_at(&[0; 512], 1536).unwrap();
         let found = read(&path, None).unwrap().found;
-        assert!(matches!(found, FoundDisk::Beheaded { .. }), "{found:?}");
+        assert!(matches!(found, FoundDisk::DamagedSuperblock { .. }), "{found:?}");
     }
 }

@@ -32,7 +32,7 @@ impl DevicePaths {
     }
 
     /// Returns the directories that change when a disk is attached.
-    pub(super) fn places(&self) -> Vec<&Path> {
+    pub(super) fn paths(&self) -> Vec<&Path> {
         // The directory of the links may not exist yet. Then its parent changes first.
         [Some(self.dev.as_path()), self.by_id.parent(), Some(self.by_id.as_path())].into_iter().flatten().collect()
     }
@@ -85,11 +85,11 @@ pub(super) enum SearchResult {
 
 /// Disks that did not answer. They are not read again, because each attempt leaves a blocked process.
 #[derive(Debug, Default)]
-pub(super) struct SilentDisks {
+pub(super) struct UnresponsiveDisks {
     silent: BTreeMap<u64, AttachedDisk>,
 }
 
-impl SilentDisks {
+impl UnresponsiveDisks {
     /// Returns the disks that did not answer.
     pub(super) fn silent(&self) -> impl Iterator<Item = &AttachedDisk> {
         self.silent.values()
@@ -118,7 +118,12 @@ impl SilentDisks {
 }
 
 /// Searches for the disk `wanted`, whose file system has this UUID.
-pub(super) async fn find(shown: &DevicePaths, wanted: &BootDisk, uuid: &str, asked: &mut SilentDisks) -> SearchResult {
+pub(super) async fn find(
+    shown: &DevicePaths,
+    wanted: &BootDisk,
+    uuid: &str,
+    asked: &mut UnresponsiveDisks,
+) -> SearchResult {
     let disks = disks(shown, wanted);
     let all =
         |which: &dyn Fn(&AttachedDisk) -> bool| disks.iter().filter(|disk| which(disk)).cloned().collect::<Vec<_>>();

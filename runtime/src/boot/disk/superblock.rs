@@ -27,7 +27,7 @@ const BLOCKS: [u64; 3] = [4096, 1024, 2048];
 
 /// Backup copy of a superblock.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Copy {
+pub(super) struct Backup {
     /// UUID of the file system.
     pub(super) uuid: String,
     /// Number of its block.
@@ -36,9 +36,9 @@ pub(super) struct Copy {
     pub(super) block_bytes: u64,
 }
 
-impl Copy {
+impl Backup {
     /// Returns its offset in bytes.
-    pub(super) const fn place(&self) -> u64 {
+    pub(super) const fn offset(&self) -> u64 {
         self.block * self.block_bytes
     }
 }
@@ -70,9 +70,9 @@ pub(super) fn bytes_of(file: &File) -> io::Result<Option<u64>> {
 }
 
 /// Finds a backup copy of a superblock on a device of this length.
-pub(super) fn copy_in(file: &File, length: u64) -> io::Result<Option<Copy>> {
-    for mut copy in places(length) {
-        let uuid = superblock_at(file, copy.place())?.and_then(|superblock| uuid_in(&superblock));
+pub(super) fn copy_in(file: &File, length: u64) -> io::Result<Option<Backup>> {
+    for mut copy in backups(length) {
+        let uuid = superblock_at(file, copy.offset())?.and_then(|superblock| uuid_in(&superblock));
         if let Some(uuid) = uuid {
             copy.uuid = uuid;
             return Ok(Some(copy));
@@ -83,8 +83,8 @@ pub(super) fn copy_in(file: &File, length: u64) -> io::Result<Option<Copy>> {
 
 /// Returns the possible positions of backup copies on a device of this length: the start of block group 1, and of the
 /// groups that are powers of 3, 5 and 7. A group has as many blocks as a block has bits.
-pub(super) fn places(length: u64) -> Vec<Copy> {
-    let mut places = Vec::new();
+pub(super) fn backups(length: u64) -> Vec<Backup> {
+    let mut backups = Vec::new();
     for block_bytes in BLOCKS {
         let blocks = length / block_bytes;
         let in_group = block_bytes * 8;
@@ -98,14 +98,14 @@ pub(super) fn places(length: u64) -> Vec<Copy> {
             );
         }
         groups.sort_unstable();
-        places.extend(groups.into_iter().map(|group| Copy {
+        backups.extend(groups.into_iter().map(|group| Backup {
             uuid: String::new(),
             block: group * in_group + first,
             block_bytes,
         }));
     }
-    places.retain(|copy| copy.place() + BYTES as u64 <= length);
-    places
+    backups.retain(|copy| copy.offset() + BYTES as u64 <= length);
+    backups
 }
 
 fn superblock_at(file: &File, place: u64) -> io::Result<Option<[u8; BYTES]>> {
@@ -174,12 +174,12 @@ mod tests {
     #[test]
     fn backup_positions_match_mke2fs() {
         let of = |length, size| {
-            let places = places(length).into_iter().filter(|copy| copy.block_bytes == size);
-            places.map(|copy| copy.block).collect::<Vec<_>>()
+            let backups = backups(length).into_iter().filter(|copy| copy.block_bytes == size);
+            backups.map(|copy| copy.block).collect::<Vec<_>>()
         };
         // From the output of `mke2fs -n`.
         assert_eq!(of(4 << 30, 4096), [32768, 98_304, 163_840, 229_376, 294_912, 819_200, 884_736]);
         assert_eq!(of(64 << 20, 1024), [8193, 24577, 40961, 57345]);
-        assert!(places(0).is_empty() && places(1 << 20).is_empty());
+        assert!(backups(0).is_empty() && backups(1 << 20).is_empty());
     }
 }

@@ -22,7 +22,7 @@ pub(super) enum Check {
 static MAKING: Mutex<()> = Mutex::const_new(());
 
 /// Waits until no file system is being created.
-pub(in crate::boot) async fn none_is_made() {
+pub(in crate::boot) async fn wait_for_mkfs() {
     drop(MAKING.lock().await);
 }
 

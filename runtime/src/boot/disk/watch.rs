@@ -12,27 +12,27 @@ pub(super) const SEARCH_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Watched directories, of which some may not exist yet.
 pub(super) struct Watch {
-    places: Vec<PathBuf>,
+    paths: Vec<PathBuf>,
     /// The inotify events. None if inotify is unavailable: then only the interval applies.
     events: Option<pipe::Receiver>,
     at_least_every: Duration,
 }
 
 impl Watch {
-    pub(super) fn of(places: &[&Path], at_least_every: Duration) -> Self {
+    pub(super) fn of(paths: &[&Path], at_least_every: Duration) -> Self {
         let events = inotify::init(CreateFlags::NONBLOCK | CreateFlags::CLOEXEC).ok();
         // An inotify descriptor can be read like a pipe. The checked conversion would refuse it.
         let events = events.and_then(|events| pipe::Receiver::from_owned_fd_unchecked(events).ok());
-        Self { places: places.iter().map(|place| (*place).to_owned()).collect(), events, at_least_every }
+        Self { paths: paths.iter().map(|path| (*path).to_owned()).collect(), events, at_least_every }
     }
 
     /// Watches the directories that exist. Must be called before each search, so that no change is missed.
     pub(super) fn begin(&self) {
         let Some(events) = &self.events else { return };
         let news = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB | WatchFlags::ONLYDIR;
-        for place in &self.places {
+        for path in &self.paths {
             // A missing directory is created in a watched one.
-            let _ = inotify::add_watch(events, place, news);
+            let _ = inotify::add_watch(events, path, news);
         }
     }
 

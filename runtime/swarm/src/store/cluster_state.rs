@@ -6,7 +6,7 @@ use std::time::Duration;
 use bollard::models::ConfigSpec;
 use kit_model::{ClusterState, CommitResult, StateError, StateVersion, StoreError, Versioned};
 
-use super::{Kept, Written, inspect_within, relabel};
+use super::{StoredConfig, Written, inspect_within, relabel};
 use crate::engine::{CALL_TIMEOUT, Engine, QUERY_TIMEOUT};
 use crate::failpoints::{Point, pass};
 use crate::names::Names;
@@ -31,7 +31,7 @@ async fn read_within(
     kept.map(|kept| state_in(&kept, names)).transpose()
 }
 
-fn state_in(kept: &Kept, names: &Names) -> Result<Versioned<ClusterState>, StoreError> {
+fn state_in(kept: &StoredConfig, names: &Names) -> Result<Versioned<ClusterState>, StoreError> {
     let name = names.cluster_state();
     let corrupt = |why: String| StoreError::Corrupt(format!("config {name}: {why}"));
     if kept.name != name {
@@ -77,7 +77,7 @@ pub(crate) async fn update(
         Err(result) => return result,
     };
     // An update must repeat the name and the data. The name serves as the ID, because no other config ever has it.
-    let kept = Kept {
+    let kept = StoredConfig {
         id: names.cluster_state(),
         version: base.0,
         name: names.cluster_state(),

@@ -23,7 +23,7 @@ pub const KEPT_REVISIONS: usize = 10;
 
 /// A config with its ID and version.
 #[derive(Debug, Clone)]
-pub(crate) struct Kept {
+pub(crate) struct StoredConfig {
     pub(crate) id: String,
     pub(crate) version: u64,
     pub(crate) name: String,
@@ -32,7 +32,7 @@ pub(crate) struct Kept {
     pub(crate) data: String,
 }
 
-impl Kept {
+impl StoredConfig {
     fn of(config: Config) -> Result<Self, StoreError> {
         let without = |what: &str| StoreError::Corrupt(format!("Docker returned a config without its {what}"));
         let spec = config.spec.ok_or_else(|| without("spec"))?;
@@ -70,7 +70,7 @@ pub(crate) fn unavailable(error: &EngineError) -> StoreError {
 }
 
 /// Returns the config with this name or ID, if it exists.
-pub(crate) async fn inspect(engine: &Engine, name: &str) -> Result<Option<Kept>, StoreError> {
+pub(crate) async fn inspect(engine: &Engine, name: &str) -> Result<Option<StoredConfig>, StoreError> {
     inspect_within(CALL_TIMEOUT, engine, name).await
 }
 
@@ -79,21 +79,21 @@ pub(crate) async fn inspect_within(
     time_limit: Duration,
     engine: &Engine,
     name: &str,
-) -> Result<Option<Kept>, StoreError> {
+) -> Result<Option<StoredConfig>, StoreError> {
     match engine.ask(time_limit, async |docker| docker.inspect_config(name).await).await {
-        Ok(config) => Kept::of(config).map(Some),
+        Ok(config) => StoredConfig::of(config).map(Some),
         Err(error) if error.is_missing(name) => Ok(None),
         Err(error) => Err(unavailable(&error)),
     }
 }
 
 /// Returns all configs whose names have this prefix.
-pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<Kept>, StoreError> {
+pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<StoredConfig>, StoreError> {
     let filters = HashMap::from([("name".to_owned(), vec![prefix.to_owned()])]);
     let options = Some(ListConfigsOptions { filters: Some(filters) });
     let found = engine.ask(CALL_TIMEOUT, async |docker| docker.list_configs(options).await).await;
     let found = found.map_err(|error| unavailable(&error))?;
-    let kept = found.into_iter().map(Kept::of).collect::<Result<Vec<_>, _>>()?;
+    let kept = found.into_iter().map(StoredConfig::of).collect::<Result<Vec<_>, _>>()?;
     Ok(kept.into_iter().filter(|config| config.name.starts_with(prefix)).collect())
 }
 
@@ -103,7 +103,7 @@ pub(crate) async fn create(engine: &Engine, spec: ConfigSpec) -> Result<String, 
 }
 
 /// Replaces the labels of a config, if it still has the version that was read.
-pub(crate) async fn relabel(engine: &Engine, kept: &Kept, labels: HashMap<String, String>) -> Written {
+pub(crate) async fn relabel(engine: &Engine, kept: &StoredConfig, labels: HashMap<String, String>) -> Written {
     let Ok(version) = i64::try_from(kept.version) else { return Written::Stale };
     let (spec, options) = (kept.with(labels), UpdateConfigOptions { version });
     match engine.ask(CALL_TIMEOUT, async |docker| docker.update_config(&kept.id, spec, options).await).await {

@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 
 use kit_model::{RevisionId, StoreError};
 
-use super::revisions::{CONDEMNED_LABEL, PUT_LABEL, is_pending_termination, parts_of, revision_in};
-use super::{KEPT_REVISIONS, Kept, Written, all_named, cluster_state, relabel, remove, unavailable};
+use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_termination, parts_of, revision_in};
+use super::{KEPT_REVISIONS, StoredConfig, Written, all_named, cluster_state, relabel, remove, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -23,7 +23,7 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_
     for first in surplus(&kept, &named, names, now_ms) {
         if !is_pending_termination(first) {
             let mut labels = first.labels.clone();
-            labels.insert(CONDEMNED_LABEL.to_owned(), String::new());
+            labels.insert(PENDING_DELETION_LABEL.to_owned(), String::new());
             match relabel(engine, first, labels).await {
                 Written::Done => {}
                 // Another process stored it again.
@@ -42,8 +42,13 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_
 }
 
 /// Returns the first parts to delete: the oldest unused ones, and those that were marked before.
-fn surplus<'a>(kept: &'a [Kept], named: &BTreeSet<&RevisionId>, names: &Names, now_ms: u64) -> Vec<&'a Kept> {
-    let mut spare: Vec<&Kept> = kept
+fn surplus<'a>(
+    kept: &'a [StoredConfig],
+    named: &BTreeSet<&RevisionId>,
+    names: &Names,
+    now_ms: u64,
+) -> Vec<&'a StoredConfig> {
+    let mut spare: Vec<&StoredConfig> = kept
         .iter()
         .filter(|config| revision_in(config, names).is_some_and(|revision| !named.contains(&revision)))
         .collect();
@@ -60,11 +65,11 @@ fn surplus<'a>(kept: &'a [Kept], named: &BTreeSet<&RevisionId>, names: &Names, n
 }
 
 /// Returns further parts without a first one, from interrupted writes.
-fn orphans<'a>(kept: &'a [Kept], names: &Names, now_ms: u64) -> Vec<&'a Kept> {
-    let (firsts, parts): (Vec<&Kept>, Vec<&Kept>) =
+fn orphans<'a>(kept: &'a [StoredConfig], names: &Names, now_ms: u64) -> Vec<&'a StoredConfig> {
+    let (firsts, parts): (Vec<&StoredConfig>, Vec<&StoredConfig>) =
         kept.iter().partition(|config| revision_in(config, names).is_some());
     let named: BTreeSet<&str> = firsts.into_iter().flat_map(parts_of).collect();
-    let is_ours = |config: &Kept| config.labels.contains_key(super::revisions::PART_LABEL);
+    let is_ours = |config: &StoredConfig| config.labels.contains_key(super::revisions::PART_LABEL);
     parts
         .into_iter()
         .filter(|part| is_ours(part) && !named.contains(part.id.as_str()) && is_old(part, now_ms))
@@ -72,11 +77,11 @@ fn orphans<'a>(kept: &'a [Kept], names: &Names, now_ms: u64) -> Vec<&'a Kept> {
 }
 
 /// Returns the time of a config. Without one, it counts as old.
-fn put_ms(config: &Kept) -> u64 {
+fn put_ms(config: &StoredConfig) -> u64 {
     config.labels.get(PUT_LABEL).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
-pub(crate) fn is_old(config: &Kept, now_ms: u64) -> bool {
+pub(crate) fn is_old(config: &StoredConfig, now_ms: u64) -> bool {
     now_ms.saturating_sub(put_ms(config)) > PRUNE_AFTER_MS
 }
 
@@ -99,26 +104,26 @@ mod tests {
         RevisionId::new(sha256_hex(&number.to_be_bytes()))
     }
 
-    fn config(id: &str, name: String, put_ms: u64, labels: &[(&str, &str)]) -> Kept {
+    fn config(id: &str, name: String, put_ms: u64, labels: &[(&str, &str)]) -> StoredConfig {
         let mut labels: HashMap<String, String> =
             labels.iter().map(|(label, text)| ((*label).to_owned(), (*text).to_owned())).collect();
         labels.insert(PUT_LABEL.to_owned(), put_ms.to_string());
-        Kept { id: id.to_owned(), version: 1, name, labels, data: String::new() }
+        StoredConfig { id: id.to_owned(), version: 1, name, labels, data: String::new() }
     }
 
-    fn first(number: u64, put_ms: u64, labels: &[(&str, &str)]) -> Kept {
+    fn first(number: u64, put_ms: u64, labels: &[(&str, &str)]) -> StoredConfig {
         let of = revision(number);
         let labels = [labels, &[(REVISION_LABEL, of.as_str())]].concat();
         config(&number.to_string(), names().revision(&of), put_ms, &labels)
     }
 
-    fn ids(found: &[&Kept]) -> Vec<String> {
+    fn ids(found: &[&StoredConfig]) -> Vec<String> {
         found.iter().map(|config| config.id.clone()).collect()
     }
 
     #[test]
     fn prune_deletes_oldest_unused_revisions() {
-        let kept: Vec<Kept> = (0..14).map(|number| first(number, number * HOUR_MS / 2, &[])).collect();
+        let kept: Vec<StoredConfig> = (0..14).map(|number| first(number, number * HOUR_MS / 2, &[])).collect();
         let (zero, five) = (revision(0), revision(5));
         let named = BTreeSet::from([&zero, &five]);
         // Twelve without a reference, of which eight remain in addition to the two.
@@ -129,9 +134,9 @@ mod tests {
 
     #[test]
     fn prune_finishes_interrupted_deletions() {
-        let mut kept: Vec<Kept> = (1..4).map(|number| first(number, 0, &[])).collect();
-        kept.push(first(4, 0, &[(CONDEMNED_LABEL, "")]));
-        kept.push(first(5, 0, &[(CONDEMNED_LABEL, "")]));
+        let mut kept: Vec<StoredConfig> = (1..4).map(|number| first(number, 0, &[])).collect();
+        kept.push(first(4, 0, &[(PENDING_DELETION_LABEL, "")]));
+        kept.push(first(5, 0, &[(PENDING_DELETION_LABEL, "")]));
         let five = revision(5);
         assert_eq!(ids(&surplus(&kept, &BTreeSet::from([&five]), &names(), 9 * HOUR_MS)), ["4"]);
     }

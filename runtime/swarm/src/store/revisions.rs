@@ -17,7 +17,7 @@ use flate2::read::{ZlibDecoder, ZlibEncoder};
 use kit_graph::sha256_hex;
 use kit_model::{RevisionId, StoreError};
 
-use super::{Kept, MAX_REVISION_BYTES, Written, all_named, inspect, pruning, relabel, remove, unavailable};
+use super::{MAX_REVISION_BYTES, StoredConfig, Written, all_named, inspect, pruning, relabel, remove, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -47,7 +47,7 @@ const HASH_LABEL: &str = "kit.sha256";
 pub(crate) const PUT_LABEL: &str = "kit.put-ms";
 
 /// Label of a first part that is about to be deleted. A process that needs the revision writes it again.
-pub(crate) const CONDEMNED_LABEL: &str = "kit.condemned";
+pub(crate) const PENDING_DELETION_LABEL: &str = "kit.condemned";
 
 pub(crate) async fn read(engine: &Engine, names: &Names, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
     let first = inspect(engine, &names.revision(revision)).await?;
@@ -57,7 +57,7 @@ pub(crate) async fn read(engine: &Engine, names: &Names, revision: &RevisionId) 
     content(engine, &first).await
 }
 
-async fn content(engine: &Engine, first: &Kept) -> Result<Arc<[u8]>, StoreError> {
+async fn content(engine: &Engine, first: &StoredConfig) -> Result<Arc<[u8]>, StoreError> {
     let corrupt = |why: String| StoreError::Corrupt(format!("config {}: {why}", first.name));
     let decoded = |data: &str| STANDARD.decode(data).map_err(|error| corrupt(format!("invalid data: {error}")));
     let mut compressed = decoded(&first.data)?;
@@ -96,7 +96,7 @@ pub(crate) async fn put(engine: &Engine, names: &Names, revision: &RevisionId, b
 }
 
 /// Updates the time of an existing revision, so that it is not deleted before the cluster state refers to it. Returns false if it must be written again.
-async fn renew(engine: &Engine, revision: &RevisionId, first: &Kept) -> Result<bool, StoreError> {
+async fn renew(engine: &Engine, revision: &RevisionId, first: &StoredConfig) -> Result<bool, StoreError> {
     if let Some(other) = first.labels.get(REVISION_LABEL).filter(|other| *other != revision.as_str()) {
         return Err(StoreError::Corrupt(format!("config {} has revision {other}", first.name)));
     }
@@ -192,21 +192,21 @@ pub(crate) async fn list(engine: &Engine, names: &Names) -> Result<Vec<RevisionI
 }
 
 /// Returns the revision of a first part. None for other configs.
-pub(crate) fn revision_in(config: &Kept, names: &Names) -> Option<RevisionId> {
+pub(crate) fn revision_in(config: &StoredConfig, names: &Names) -> Option<RevisionId> {
     let revision = RevisionId::new(config.labels.get(REVISION_LABEL)?.as_str());
     (names.revision(&revision) == config.name).then_some(revision)
 }
 
-pub(crate) fn parts_of(first: &Kept) -> impl Iterator<Item = &str> {
+pub(crate) fn parts_of(first: &StoredConfig) -> impl Iterator<Item = &str> {
     first.labels.get(PARTS_LABEL).into_iter().flat_map(|ids| ids.split(',')).filter(|id| !id.is_empty())
 }
 
-fn is_of(first: &Kept, revision: &RevisionId) -> bool {
+fn is_of(first: &StoredConfig, revision: &RevisionId) -> bool {
     first.labels.get(REVISION_LABEL).is_some_and(|named| named == revision.as_str())
 }
 
-pub(crate) fn is_pending_termination(config: &Kept) -> bool {
-    config.labels.contains_key(CONDEMNED_LABEL)
+pub(crate) fn is_pending_termination(config: &StoredConfig) -> bool {
+    config.labels.contains_key(PENDING_DELETION_LABEL)
 }
 
 fn spec_of(name: String, labels: &[(&str, String)], data: &[u8]) -> ConfigSpec {

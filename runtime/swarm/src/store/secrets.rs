@@ -11,8 +11,8 @@ use kit_model::{RevisionId, StoreError};
 use zeroize::Zeroizing;
 
 use super::pruning::is_old;
-use super::revisions::{CONDEMNED_LABEL, PUT_LABEL, is_pending_termination, now_ms};
-use super::{Kept, Written, all_named, create, inspect, relabel, remove, revisions, unavailable};
+use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_termination, now_ms};
+use super::{StoredConfig, Written, all_named, create, inspect, relabel, remove, revisions, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
 
@@ -68,7 +68,7 @@ pub(crate) async fn put(
 /// Deletes secrets that no stored revision uses and that are older than an hour. A commit stores them before its revision.
 pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionId]) -> Result<(), StoreError> {
     let kept = all_named(engine, &names.secrets()).await?;
-    let old: Vec<&Kept> =
+    let old: Vec<&StoredConfig> =
         kept.iter().filter(|config| is_pending_termination(config) || is_old(config, now_ms())).collect();
     if old.is_empty() {
         return Ok(());
@@ -81,7 +81,7 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionI
     }
     for config in old.into_iter().filter(|config| !named.contains(&config.name)) {
         if !is_pending_termination(config) {
-            let labels = HashMap::from([(CONDEMNED_LABEL.to_owned(), String::new())]);
+            let labels = HashMap::from([(PENDING_DELETION_LABEL.to_owned(), String::new())]);
             match relabel(engine, config, labels).await {
                 Written::Done => {}
                 // Another process stored it again.

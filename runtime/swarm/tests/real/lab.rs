@@ -234,7 +234,7 @@ impl StoreWorld for Store<'_> {
 
 #[async_trait]
 impl SwarmWorld for Lab {
-    type Beside = ManagerEngine;
+    type ManagerConnection = ManagerEngine;
 
     fn managers(&self) -> &[(Address, ManagerEngine)] {
         &self.machines().managers
@@ -258,7 +258,7 @@ impl SwarmWorld for Lab {
         tokio::time::sleep(Duration::from_millis(ms)).await;
     }
 
-    fn patience_ms(&self) -> u64 {
+    fn timeout_ms(&self) -> u64 {
         TIME_LIMIT.as_millis() as u64
     }
 }

@@ -15,7 +15,7 @@ async fn tokens_rotate_by_role_and_contain_ca_digest() {
     assert_eq!(two.engine().swarm_pin().await.unwrap(), pin, "all managers return the same pin");
     let [digest] = pin.ca.as_slice() else { panic!("{pin:?}") };
     let tokens = async || {
-        let of = async |role| one.engine().entry_token(role).await.unwrap().expose().to_owned();
+        let of = async |role| one.engine().join_token(role).await.unwrap().expose().to_owned();
         [of(NodeRole::Manager).await, of(NodeRole::Worker).await]
     };
     let before = tokens().await;
@@ -28,10 +28,10 @@ async fn tokens_rotate_by_role_and_contain_ca_digest() {
     };
     let whole = nodes().await;
     // Through a manager that may be a follower.
-    two.engine().change_entry_tokens(&BTreeSet::from([NodeRole::Manager])).await.unwrap();
+    two.engine().rotate_join_tokens(&BTreeSet::from([NodeRole::Manager])).await.unwrap();
     let after = tokens().await;
     assert!(before[0] != after[0] && before[1] == after[1], "only the manager token has changed");
-    two.engine().change_entry_tokens(&BTreeSet::from([NodeRole::Worker])).await.unwrap();
+    two.engine().rotate_join_tokens(&BTreeSet::from([NodeRole::Worker])).await.unwrap();
     let last = tokens().await;
     assert!(after[0] == last[0] && after[1] != last[1]);
     assert_eq!(one.engine().swarm_pin().await.unwrap(), pin);

@@ -5,7 +5,7 @@ use aws_sdk_ec2::types::{Instance as Ec2Instance, InstanceLifecycleType, Instanc
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{Address, ClusterUid, ContentHash, Generation, OwnershipTags, ProviderError, Role, Token};
 
-use super::{Adopting, none, only, otherwise};
+use super::{AdoptionInput, none, only, otherwise};
 use crate::errors::{Failure, failed};
 use crate::listing::{filter, state};
 use crate::references::{of_network, text};
@@ -13,7 +13,7 @@ use crate::subnets::{Declared, declared};
 use crate::tags;
 
 /// The member or slot for which a machine or volume is adopted.
-pub(super) struct Place<'s> {
+pub(super) struct AdoptionTarget<'s> {
     pub(super) address: &'s Address,
     role: Role,
     pub(super) machine: &'s Instance,
@@ -22,29 +22,29 @@ pub(super) struct Place<'s> {
     pub(super) volume: Option<&'s Properties>,
 }
 
-impl<'s> Adopting<'s> {
+impl<'s> AdoptionInput<'s> {
     /// Returns the member or slot `address`. None if the file has none.
-    pub(super) fn place(&self, address: &'s Address) -> Option<Place<'s>> {
+    pub(super) fn place(&self, address: &'s Address) -> Option<AdoptionTarget<'s>> {
         let group = self.spec.group_of(address)?;
         let (role, content) = (group.role, self.spec.content_of(address)?);
         if let Some(member) = self.spec.members.get(address) {
             let (machine, volume) = (member.machine.as_ref(), member.volume.as_deref());
-            return Some(Place { address, role, machine, content, ip: member.ip, volume });
+            return Some(AdoptionTarget { address, role, machine, content, ip: member.ip, volume });
         }
-        Some(Place { address, role, machine: &group.machine, content, ip: None, volume: None })
+        Some(AdoptionTarget { address, role, machine: &group.machine, content, ip: None, volume: None })
     }
 
     /// Checks that a machine matches its member or slot. Returns its description and its volume.
-    pub(super) async fn look_at_machine(
+    pub(super) async fn check_machine(
         &self,
-        place: &Place<'_>,
+        place: &AdoptionTarget<'_>,
         id: &str,
     ) -> Result<(String, Option<String>), ProviderError> {
         let address = place.address;
         let reservation =
             only!(self.connection.asks.describe_instances().instance_ids(id), reservations, id, "instance");
         let instance = reservation.instances().first().ok_or_else(|| none(id, "instance"))?;
-        let disks = disks_beside_its_own(instance);
+        let disks = other_disks(instance);
         if place.role != Role::Plain {
             let way = match (disks.first(), place.volume) {
                 (Some((disk, _)), Some(_)) => {
@@ -80,7 +80,7 @@ impl<'s> Adopting<'s> {
                 ),
             )),
             (Some(fields), [(disk, false)]) => {
-                let volume = self.look_at_volume(place, fields, disk, Some(id)).await?;
+                let volume = self.check_volume(place, fields, disk, Some(id)).await?;
                 Ok((format!("{what}, with a {volume}"), Some(disk.clone())))
             }
             (Some(_), several) => {
@@ -92,7 +92,12 @@ impl<'s> Adopting<'s> {
     }
 
     /// Refuses a machine that belongs to a cluster, and a member that already has a machine.
-    async fn is_no_others(&self, place: &Place<'_>, id: &str, instance: &Ec2Instance) -> Result<(), ProviderError> {
+    async fn is_no_others(
+        &self,
+        place: &AdoptionTarget<'_>,
+        id: &str,
+        instance: &Ec2Instance,
+    ) -> Result<(), ProviderError> {
         self.is_free(id, place.address, instance.tags())?;
         let Some(uid) = self.uid else { return Ok(()) };
         let made = tags::ownership(&tags::by_name(instance.tags()), uid);
@@ -116,7 +121,12 @@ impl<'s> Adopting<'s> {
     }
 
     /// Checks that a machine matches the file. Otherwise, the next update would replace it.
-    fn is_as_described(&self, place: &Place<'_>, id: &str, instance: &Ec2Instance) -> Result<(), ProviderError> {
+    fn is_as_described(
+        &self,
+        place: &AdoptionTarget<'_>,
+        id: &str,
+        instance: &Ec2Instance,
+    ) -> Result<(), ProviderError> {
         let (address, described) = (place.address, &place.machine.properties);
         if let Some(Value::Ref(interface)) = described.get("interface") {
             let why = format!("{address} uses the network interface {interface}, so Kit has to create its machine");
@@ -173,7 +183,11 @@ impl<'s> Adopting<'s> {
     }
 
     /// Returns the tags that make a machine that of a member or slot.
-    pub(super) fn ownership_of_machine(&self, uid: &ClusterUid, place: &Place<'_>) -> Vec<aws_sdk_ec2::types::Tag> {
+    pub(super) fn ownership_of_machine(
+        &self,
+        uid: &ClusterUid,
+        place: &AdoptionTarget<'_>,
+    ) -> Vec<aws_sdk_ec2::types::Tag> {
         let (address, generation) = (place.address.clone(), Generation(0));
         let token = Token::of_generation(uid, &address, generation);
         let ownership = OwnershipTags { uid: uid.clone(), address, generation, content: place.content.clone(), token };
@@ -184,7 +198,7 @@ impl<'s> Adopting<'s> {
 }
 
 /// Returns the volumes of a machine without its root disk, and whether each is deleted with the machine.
-fn disks_beside_its_own(instance: &Ec2Instance) -> Vec<(String, bool)> {
+fn other_disks(instance: &Ec2Instance) -> Vec<(String, bool)> {
     let disks = instance.block_device_mappings().iter();
     let disks = disks.filter(|disk| disk.device_name() != instance.root_device_name());
     let volume = |disk: &aws_sdk_ec2::types::InstanceBlockDeviceMapping| {

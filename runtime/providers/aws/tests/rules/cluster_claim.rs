@@ -36,7 +36,7 @@ async fn first_manager_gets_secrets() {
     assert_eq!(machine.secrets(&world.uid).await, Ok(None));
     // An interrupted operator repeats the transfer, here with another secret.
     for text in ["hunter2", "hunter3"] {
-        world.provider.give_secrets(secrets(text));
+        world.provider.set_first_secrets(secrets(text));
         world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
         assert_eq!(machine.secrets(&world.uid).await, Ok(Some(secrets(text))));
     }
@@ -44,7 +44,7 @@ async fn first_manager_gets_secrets() {
         machine.forget_secrets(&world.uid).await.expect("deleted");
         assert_eq!(machine.secrets(&world.uid).await, Ok(None));
     }
-    world.provider.give_secrets(secrets(&"x".repeat(70_000)));
+    world.provider.set_first_secrets(secrets(&"x".repeat(70_000)));
     let error = world.provider.ready_claim(&world::spec(&world)).await.expect_err("too long");
     assert_eq!(error.code, "SecretsTooLong");
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");

@@ -164,7 +164,7 @@ async fn too_large_user_data_sends_nothing() {
     let Some((world, _turn)) = turn().await else { return };
     let mut request = world.request("a.m1", 1, Some(world.ip(1)));
     request.boot.seed = true;
-    world.provider.give_revision(request.boot.revision.clone(), noise().into());
+    world.provider.set_first_revision(request.boot.revision.clone(), noise().into());
     let outcome = world.call(Action::CreateMachine(Arc::new(request))).await;
     assert_eq!(class(&outcome), (ErrorClass::Fatal, "UserDataTooLong"));
     assert!(changes().is_empty());
@@ -186,8 +186,9 @@ async fn size_check_is_exact_enough() {
     request.machine = Arc::new(machine);
     let noise = noise();
     let lengths: Vec<usize> = (0..noise.len()).collect();
-    let most = lengths.partition_point(|length| world.provider.can_be_told(&request, &noise[..*length]).is_ok()) - 1;
-    world.provider.give_revision(request.boot.revision.clone(), noise[..most].into());
+    let most =
+        lengths.partition_point(|length| world.provider.check_user_data_size(&request, &noise[..*length]).is_ok()) - 1;
+    world.provider.set_first_revision(request.boot.revision.clone(), noise[..most].into());
     assert_eq!(
         world.call(Action::CreateMachine(Arc::new(request))).await,
         Outcome::Done,

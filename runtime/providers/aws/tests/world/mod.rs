@@ -26,7 +26,7 @@ const REQUIRED: &str = "KIT_LAB_REQUIRED";
 static NETWORKS: AtomicU8 = AtomicU8::new(0);
 
 /// Number of attempts to observe a state, and the pause between them.
-const LOOKS: usize = 100;
+const ATTEMPTS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(100);
 
 pub struct World {
@@ -108,7 +108,7 @@ pub fn change(address: &str, instance: Arc<Instance>) -> Action {
 
 /// Repeats the listing until `see` returns a value.
 pub async fn until<T>(world: &World, what: &str, see: impl Fn(&Inventory) -> Option<T>) -> T {
-    for _ in 0..LOOKS {
+    for _ in 0..ATTEMPTS {
         if let Some(seen) = see(&world.list().await) {
             return seen;
         }

@@ -1,7 +1,7 @@
 //! Boot of a simulated machine, with the rules of `kitc boot`: it checks its disk, formats it only if it is new and blank, and
 //! then returns as the node on the disk, initializes the Swarm (first manager only), or joins with a ticket.
 
-use kit_model::{BootFinding, NewNodeReason, NodeRole};
+use kit_model::{BootReport, NewNodeReason, NodeRole};
 
 use super::{SimCloud, Timer};
 use crate::records::{DiskSwarm, Engine, Key};
@@ -45,15 +45,15 @@ impl SimCloud {
         let (finding, disk) = self.classify(key);
         let Some(machine) = self.machines.get_mut(&key) else { return };
         machine.booted = true;
-        machine.engine = if matches!(finding, BootFinding::Refused(_)) { Engine::Dead } else { Engine::Up };
+        machine.engine = if matches!(finding, BootReport::Refused(_)) { Engine::Dead } else { Engine::Up };
         machine.finding = Some(finding.clone());
-        if finding != BootFinding::CanRejoin {
+        if finding != BootReport::CanRejoin {
             self.forget_node(key);
         }
         let joins = self.may_join(key);
         match (finding, disk) {
-            (BootFinding::CanRejoin, Some(disk)) => self.resume_node(key, &disk),
-            (BootFinding::NewNode(_), _) if joins => {
+            (BootReport::CanRejoin, Some(disk)) => self.resume_node(key, &disk),
+            (BootReport::NewNode(_), _) if joins => {
                 // The real first manager knows a Swarm only from its disk, so it initializes a new one. `init_swarm` records
                 // if that was wrong.
                 if self.machines.get(&key).is_some_and(|machine| machine.boot.seed) {
@@ -68,23 +68,23 @@ impl SimCloud {
     }
 
     /// Checks the disk, and formats it if it is blank, new and belongs to this machine.
-    fn classify(&mut self, key: Key) -> (BootFinding, Option<DiskSwarm>) {
-        let new_node = |reason| (BootFinding::NewNode(reason), None);
+    fn classify(&mut self, key: Key) -> (BootReport, Option<DiskSwarm>) {
+        let new_node = |reason| (BootReport::NewNode(reason), None);
         let Some(machine) = self.machines.get(&key) else { return new_node(NewNodeReason::NoState) };
         let boot = machine.boot.clone();
         let disk = if boot.has_volume {
             let held = self.attached_volume(key).and_then(|volume| self.volumes.get_mut(&volume));
             let Some(volume) = held else {
-                return (BootFinding::Refused("the volume is not attached".to_owned()), None);
+                return (BootReport::Refused("the volume is not attached".to_owned()), None);
             };
             if volume.ownership.uid != boot.uid || volume.ownership.address != boot.address {
                 let why =
                     format!("volume {} belongs to {}, not to {}", volume.id, volume.ownership.address, boot.address);
-                return (BootFinding::Refused(why), None);
+                return (BootReport::Refused(why), None);
             }
             if volume.retired {
                 return (
-                    BootFinding::Refused(format!("volume {} is retired and cannot be used again", volume.id)),
+                    BootReport::Refused(format!("volume {} is retired and cannot be used again", volume.id)),
                     None,
                 );
             }
@@ -93,7 +93,7 @@ impl SimCloud {
                 // nothing to lose: a machine cannot distinguish a wiped disk from a new one.
                 if volume.formed {
                     let why = format!("volume {} is blank, but contained the state of a node before", volume.id);
-                    return (BootFinding::Refused(why), None);
+                    return (BootReport::Refused(why), None);
                 }
                 volume.disk.formatted = true;
             }
@@ -116,7 +116,7 @@ impl SimCloud {
         if disk.swarm != swarm.number || !swarm.entries.contains_key(&disk.node) {
             return new_node(NewNodeReason::NodeRemoved);
         }
-        (BootFinding::CanRejoin, Some(disk))
+        (BootReport::CanRejoin, Some(disk))
     }
 
     /// Returns true if a new node on this machine may join. With a volume that was used before, this requires that the machine

@@ -18,7 +18,7 @@ impl SimCloud {
             .find(|key| self.machines.get(key).is_some_and(|machine| !machine.state.is_terminal()))
     }
 
-    pub(super) fn make_machine(
+    pub(super) fn add_machine(
         &mut self,
         uid: &ClusterUid,
         request: &MachineRequest,
@@ -169,7 +169,7 @@ impl SimCloud {
         self.touch();
     }
 
-    pub(super) fn make_volume(&mut self, ownership: OwnershipTags, size: Option<&str>, disk: Disk) -> Key {
+    pub(super) fn add_volume(&mut self, ownership: OwnershipTags, size: Option<&str>, disk: Disk) -> Key {
         let key = self.next_key();
         let volume = SimVolume {
             id: volume_id(key),

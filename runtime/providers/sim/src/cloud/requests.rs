@@ -42,7 +42,7 @@ impl SimCloud {
                 self.apply_to_swarm(action).map_or_else(Outcome::Refused, |()| Outcome::Done)
             }
             (RaftState::StaleLeader, Some(via)) => {
-                self.keep_uncommitted(&via, Write::Call(action.clone()));
+                self.store_uncommitted(&via, Write::Call(action.clone()));
                 Outcome::Unknown(TIMED_OUT.to_owned())
             }
             _ => Outcome::Unknown("the Swarm does not have a leader".to_owned()),
@@ -100,7 +100,7 @@ impl SimCloud {
                     content: ContentHash::of(&[&fields]),
                     token: token.clone(),
                 };
-                let key = self.make_volume(ownership, properties.get("size").and_then(Value::as_str), disk);
+                let key = self.add_volume(ownership, properties.get("size").and_then(Value::as_str), disk);
                 self.note_token(token, request, volume_id(key).to_string());
                 Ok(())
             }
@@ -212,7 +212,7 @@ impl SimCloud {
             }
         };
         let home = network.map_or(0, |network| self.island_of(network));
-        let key = self.make_machine(uid, request, ip, home);
+        let key = self.add_machine(uid, request, ip, home);
         self.note_token(&request.token, request.request.clone(), machine_id(key).to_string());
         Ok(())
     }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_model::{Address, BootFinding, Membership, ServiceReport};
+use kit_model::{Address, BootReport, Membership, ServiceReport};
 use serde::{Deserialize, Serialize};
 
 use super::SimCloud;
@@ -140,7 +140,7 @@ impl SimCloud {
     }
 
     /// Returns the reports of the machines of stateful services.
-    pub(crate) fn service_reports(&self) -> Vec<(Address, BootFinding)> {
+    pub(crate) fn service_reports(&self) -> Vec<(Address, BootReport)> {
         let machines = self.machines.values().filter(|machine| self.runs_service(machine));
         let report = |machine: &SimMachine| {
             let address = &machine.ownership.address;
@@ -150,7 +150,7 @@ impl SimCloud {
             let failure = (!is_healthy).then(|| "the script `health` failed: exit status: 1".to_owned());
             let removed = machine.removed.clone();
             let report = ServiceReport { generation: machine.boot.generation, failure, removed };
-            (address.clone(), BootFinding::Service(report))
+            (address.clone(), BootReport::Service(report))
         };
         machines.map(report).collect()
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_graph::Instance;
 use kit_model::{
-    Address, Admission, BootDocument, BootFinding, BootId, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
+    Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
     Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider, ProviderError, RevisionId, Snapshot,
     SpecStore, StateVersion, StoreError, SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
 };
@@ -40,7 +40,7 @@ impl SimFile {
 
     /// Returns the view of `member`'s machine.
     #[must_use]
-    pub fn beside(&self, member: Address) -> SimMember {
+    pub fn on_member(&self, member: Address) -> SimMember {
         let provider = SimProvider { file: self.clone(), sender: Sender::Member(member.clone()) };
         SimMember { member, provider }
     }
@@ -171,8 +171,8 @@ impl SimMember {
     ///
     /// # Errors
     /// When the file cannot be used.
-    pub fn boot_findings(&self) -> Result<Vec<(Address, BootFinding)>, SimFileError> {
-        self.ask(SimCloud::boot_findings)
+    pub fn boot_reports(&self) -> Result<Vec<(Address, BootReport)>, SimFileError> {
+        self.ask(SimCloud::boot_reports)
     }
 
     /// Lets the machines of stateful services follow the orders of this leader.

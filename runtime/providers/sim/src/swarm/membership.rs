@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use kit_model::{Approval, Availability, BootFinding, NewNodeReason, NodeRole, NodeState};
+use kit_model::{Approval, Availability, BootReport, NewNodeReason, NodeRole, NodeState};
 
 use super::{Entry, Link, Swarm};
 use crate::cloud::{SimCloud, Timer};
@@ -49,7 +49,7 @@ impl SimCloud {
         });
         self.add_entry(key, NodeRole::Manager);
         if let Some(machine) = self.machines.get_mut(&key) {
-            machine.finding = Some(BootFinding::CanRejoin);
+            machine.finding = Some(BootReport::CanRejoin);
         }
         self.set_leader(key, true);
     }
@@ -180,7 +180,7 @@ impl SimCloud {
         let role = self.wanted_role(key);
         self.add_entry(key, role);
         if let Some(machine) = self.machines.get_mut(&key) {
-            machine.finding = Some(BootFinding::CanRejoin);
+            machine.finding = Some(BootReport::CanRejoin);
         }
         self.update_node(key);
         if role == NodeRole::Manager {
@@ -215,7 +215,7 @@ impl SimCloud {
     fn may_join_now(&self, key: Key) -> bool {
         self.machines
             .get(&key)
-            .is_some_and(|machine| machine.engine_runs() && matches!(machine.finding, Some(BootFinding::NewNode(_))))
+            .is_some_and(|machine| machine.engine_runs() && matches!(machine.finding, Some(BootReport::NewNode(_))))
     }
 
     /// Applies a changed role to the Raft group, unless the remaining managers would have no majority.
@@ -277,7 +277,7 @@ impl SimCloud {
         if let Some(machine) = entry.machine.and_then(|machine| self.machines.get_mut(&machine)) {
             machine.node = None;
             if machine.engine_runs() {
-                machine.finding = Some(BootFinding::NewNode(NewNodeReason::NodeRemoved));
+                machine.finding = Some(BootReport::NewNode(NewNodeReason::NodeRemoved));
             }
         }
         self.touch();

@@ -108,7 +108,7 @@ impl SimCloud {
         match self.raft_state(via) {
             RaftState::Leader | RaftState::Follower => self.commit_state(base, Arc::new(cluster_state.clone())),
             RaftState::StaleLeader => {
-                self.keep_uncommitted(
+                self.store_uncommitted(
                     via,
                     Write::ClusterState { base, cluster_state: Arc::new(cluster_state.clone()) },
                 );
@@ -136,7 +136,7 @@ impl SimCloud {
 
     /// Stores a write of a partitioned leader. If there is already another leader, the write is not in its log, but the engine
     /// retries it for a while and sends it as soon as it reaches that leader.
-    pub(crate) fn keep_uncommitted(&mut self, via: &Address, write: Write) {
+    pub(crate) fn store_uncommitted(&mut self, via: &Address, write: Write) {
         let survives = self.random.chance(self.settings.late_commit_permille);
         let now = self.now_ms();
         if let Some(swarm) = &mut self.swarm

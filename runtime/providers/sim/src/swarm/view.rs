@@ -1,7 +1,7 @@
 //! The Swarm's API: leadership, nodes, and changes to nodes.
 
 use kit_model::{
-    Action, Address, Availability, BootFinding, CallError, ErrorClass, Leadership, ManagerStatus, Node, NodeId,
+    Action, Address, Availability, BootReport, CallError, ErrorClass, Leadership, ManagerStatus, Node, NodeId,
     NodeRole, NodeState, Reachability, SwarmView,
 };
 
@@ -110,13 +110,13 @@ impl SimCloud {
     }
 
     /// Returns the boot reports that the leader received from machines that did not join, and from machines with a volume.
-    pub fn boot_findings(&mut self, via: &Address, now_ms: u64) -> Vec<(Address, BootFinding)> {
+    pub fn boot_reports(&mut self, via: &Address, now_ms: u64) -> Vec<(Address, BootReport)> {
         self.advance(now_ms);
         if self.readable_state(via) != Ok(None) {
             return Vec::new();
         }
         let home = self.swarm.as_ref().map_or(0, |swarm| swarm.home);
-        let mut found: Vec<(Address, BootFinding)> = self
+        let mut found: Vec<(Address, BootReport)> = self
             .machines
             .values()
             .filter(|machine| machine.runs() && machine.island == home)

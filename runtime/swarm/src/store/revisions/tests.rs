@@ -230,7 +230,7 @@ async fn revision_in_deletion_is_created_again() {
     let revision = revision_of(b"one");
     world.store.put_revision(&revision, b"one").await.unwrap();
     let before: Vec<String> = world.configs.lock().unwrap().by_id.keys().cloned().collect();
-    world.edit(REVISIONS, |spec| spec["Labels"][CONDEMNED_LABEL] = "".into());
+    world.edit(REVISIONS, |spec| spec["Labels"][PENDING_DELETION_LABEL] = "".into());
     assert!(matches!(world.store.revision(&revision).await, Err(StoreError::NoRevision(_))));
     assert!(world.store.revisions().await.unwrap().is_empty());
     world.store.put_revision(&revision, b"one").await.unwrap();
@@ -243,9 +243,9 @@ async fn key_is_stored_once_and_never_in_errors() {
     let world = world();
     let (one, two) = (kit_graph::ClusterKey::new([1; 32]), kit_graph::ClusterKey::new([2; 32]));
     assert!(world.store.key().await.unwrap().is_none());
-    assert!(world.store.keep_key(&one).await.unwrap());
-    assert!(world.store.keep_key(&one).await.unwrap(), "storing the same key again is no error");
-    assert!(!world.store.keep_key(&two).await.unwrap());
+    assert!(world.store.store_key(&one).await.unwrap());
+    assert!(world.store.store_key(&one).await.unwrap(), "storing the same key again is no error");
+    assert!(!world.store.store_key(&two).await.unwrap());
     assert_eq!(world.store.key().await.unwrap().unwrap().expose(), one.expose());
     world.edit("kit-contract-key", |spec| spec["Data"] = "c2hvcnQ=".into());
     let Err(StoreError::Corrupt(why)) = world.store.key().await else { panic!("a short key is an error") };
@@ -266,6 +266,6 @@ async fn ticket_key_is_created_once() {
 /// Managers with different versions of Kit use the same configs during an upgrade.
 #[test]
 fn stored_labels_never_change() {
-    let labels = [REVISION_LABEL, PART_LABEL, PARTS_LABEL, HASH_LABEL, PUT_LABEL, CONDEMNED_LABEL];
+    let labels = [REVISION_LABEL, PART_LABEL, PARTS_LABEL, HASH_LABEL, PUT_LABEL, PENDING_DELETION_LABEL];
     assert_eq!(labels, ["kit.revision", "kit.part-of", "kit.parts", "kit.sha256", "kit.put-ms", "kit.condemned"]);
 }

@@ -91,13 +91,13 @@ impl Question {
             Written::Assignment(text) => (findings.sources.add("NAME=VALUE", text), before.len() + VARS.len()),
         };
         let begins = u32::try_from(begins).unwrap_or(u32::MAX);
-        let place = file.filter(|file| *file != Path::new(files::STANDARD_INPUT));
+        let on_disk = file.filter(|file| *file != Path::new(files::STANDARD_INPUT));
         let found = kit_loader::load(
             &mut findings.sources,
             root,
-            place,
+            on_disk,
             &kit_loader::Disk,
-            &mut kit_loader::Locked::for_root(place),
+            &mut kit_loader::Locked::for_root(on_disk),
         );
         findings.diagnostics.extend(found.diagnostics);
         findings.omitted += found.omitted;
@@ -115,7 +115,7 @@ impl Question {
     ) -> Result<(Value, Option<Asked>), Failure> {
         let mut asker = DataSourceResolver::new(&self.file, clusters);
         match self.ask(&mut asker) {
-            Some(value) => Ok((value, asker.into_asked().into_values().next_back())),
+            Some(value) => Ok((value, asker.into_origins().into_values().next_back())),
             None => {
                 formats::show(&self.findings, console);
                 Err(Failure::Reported)
@@ -127,8 +127,8 @@ impl Question {
     fn with_answer(&mut self, value: &str, console: &mut Console) -> Result<String, Failure> {
         let mut cluster = None;
         let length = self.findings.sources.get(self.path).map_or(0, |source| source.text.len());
-        let place = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
-        let span = Span { source: self.path, start: place(length - value.len().min(length)), end: place(length) };
+        let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
+        let span = Span { source: self.path, start: offset(length - value.len().min(length)), end: offset(length) };
         let mut step = evaluate(&mut self.findings.sources, self.root, &self.inputs, NAME);
         if let Evaluation::Need(lookups) = &step {
             let answers: Vec<(String, Answer)> = lookups

@@ -18,14 +18,14 @@ const USER_DATA: &str = "kit.user-data";
 
 /// Boot method of a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Booting {
+pub(crate) enum BootMethod {
     /// The image runs the user data.
     Itself,
     /// `kitc` is the first process and supervises Docker, which it starts with this command.
     Kept(Vec<String>),
 }
 
-impl Booting {
+impl BootMethod {
     fn of(config: Option<&ImageConfig>) -> Self {
         let label = config.and_then(|config| config.labels.as_ref()?.get(USER_DATA));
         if label.is_some_and(|said| said == "runs") {
@@ -59,9 +59,9 @@ impl Booting {
 
 impl Engine {
     /// Returns the boot method of an image, or none if the image does not exist.
-    pub(crate) async fn booting(&self, image: &str) -> Result<Option<Booting>, EngineError> {
+    pub(crate) async fn booting(&self, image: &str) -> Result<Option<BootMethod>, EngineError> {
         match self.connect()?.inspect_image(image).await.map_err(|error| self.error(error)) {
-            Ok(image) => Ok(Some(Booting::of(image.config.as_ref()))),
+            Ok(image) => Ok(Some(BootMethod::of(image.config.as_ref()))),
             Err(EngineError::Answered(404, _)) => Ok(None),
             Err(error) => Err(error),
         }
@@ -76,12 +76,12 @@ mod tests {
     fn image_label_selects_boot_method() {
         let words = |words: &[&str]| Some(words.iter().map(|word| (*word).to_owned()).collect::<Vec<_>>());
         let mut config = ImageConfig { entrypoint: words(&["dockerd-entrypoint.sh"]), ..ImageConfig::default() };
-        let kept = Booting::Kept(vec!["dockerd-entrypoint.sh".to_owned(), "dockerd".to_owned()]);
-        assert_eq!(Booting::of(Some(&config)), kept);
+        let kept = BootMethod::Kept(vec!["dockerd-entrypoint.sh".to_owned(), "dockerd".to_owned()]);
+        assert_eq!(BootMethod::of(Some(&config)), kept);
         config.labels = Some([(USER_DATA.to_owned(), "no".to_owned())].into());
-        assert_eq!(Booting::of(Some(&config)), kept);
+        assert_eq!(BootMethod::of(Some(&config)), kept);
         config.labels = Some([(USER_DATA.to_owned(), "runs".to_owned())].into());
-        assert_eq!(Booting::of(Some(&config)), Booting::Itself);
-        assert_eq!(Booting::of(None), Booting::Kept(vec!["dockerd".to_owned()]));
+        assert_eq!(BootMethod::of(Some(&config)), BootMethod::Itself);
+        assert_eq!(BootMethod::of(None), BootMethod::Kept(vec!["dockerd".to_owned()]));
     }
 }

@@ -4,43 +4,43 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kit_model::{Address, BootFinding, Generation, ServiceReport};
+use kit_model::{Address, BootReport, Generation, ServiceReport};
 use tokio::time::Instant;
 
 /// Time for which a report is valid. A machine repeats it with each attempt to boot, about every half minute.
-const GOOD_FOR: Duration = Duration::from_secs(120);
+const REPORT_LIFETIME: Duration = Duration::from_secs(120);
 
 /// Time for which the report of a stateful service is valid. Its machine repeats it every 5 s.
-const SERVICE_GOOD_FOR: Duration = Duration::from_secs(30);
+const SERVICE_REPORT_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Minimum interval between log entries for one machine, even if its error changes.
-const TELL_EVERY: Duration = Duration::from_secs(60);
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Last report of one machine.
 #[derive(Debug, Clone)]
-struct Told {
-    heard: Instant,
+struct LastReport {
+    received: Instant,
     generation: Generation,
-    found: BootFinding,
+    found: BootReport,
     /// The last report that was logged, and when.
-    last: Option<(Instant, BootFinding)>,
+    last: Option<(Instant, BootReport)>,
 }
 
 /// Recent reports, by member.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Findings(Arc<Mutex<BTreeMap<Address, Told>>>);
+pub(crate) struct BootReports(Arc<Mutex<BTreeMap<Address, LastReport>>>);
 
-impl Findings {
+impl BootReports {
     /// Stores the report of a machine. Returns true if it is new and must be logged.
-    pub(crate) fn hear(&self, address: &Address, generation: Generation, found: BootFinding) -> bool {
+    pub(crate) fn record(&self, address: &Address, generation: Generation, found: BootReport) -> bool {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.retain(|_, told| told.is_valid());
         let now = Instant::now();
         let last = kept.remove(address).and_then(|told| told.last);
-        let is_news = last.as_ref().is_none_or(|(at, before)| *before != found && at.elapsed() >= TELL_EVERY);
-        let last = if is_news { Some((now, found.clone())) } else { last };
-        kept.insert(address.clone(), Told { heard: now, generation, found, last });
-        is_news
+        let is_notable = last.as_ref().is_none_or(|(at, before)| *before != found && at.elapsed() >= LOG_INTERVAL);
+        let last = if is_notable { Some((now, found.clone())) } else { last };
+        kept.insert(address.clone(), LastReport { received: now, generation, found, last });
+        is_notable
     }
 
     /// Deletes the reports of machines for which `is_there` is false.
@@ -55,23 +55,23 @@ impl Findings {
     }
 
     /// Returns all valid reports.
-    pub(crate) fn all(&self) -> Vec<(Address, BootFinding)> {
+    pub(crate) fn all(&self) -> Vec<(Address, BootReport)> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let valid = kept.iter().filter(|(_, told)| told.is_valid());
         valid.map(|(address, told)| (address.clone(), told.found())).collect()
     }
 }
 
-impl Told {
+impl LastReport {
     fn is_valid(&self) -> bool {
-        self.heard.elapsed() < GOOD_FOR || matches!(self.found, BootFinding::Service(_))
+        self.received.elapsed() < REPORT_LIFETIME || matches!(self.found, BootReport::Service(_))
     }
 
     /// Returns the report. The service of a machine that no longer reports is not healthy.
-    fn found(&self) -> BootFinding {
-        let silent = self.heard.elapsed();
+    fn found(&self) -> BootReport {
+        let silent = self.received.elapsed();
         match &self.found {
-            BootFinding::Service(report) if silent >= SERVICE_GOOD_FOR => BootFinding::Service(ServiceReport {
+            BootReport::Service(report) if silent >= SERVICE_REPORT_LIFETIME => BootReport::Service(ServiceReport {
                 failure: Some(format!("its machine has not reported since {} s", silent.as_secs())),
                 ..report.clone()
             }),
@@ -87,41 +87,41 @@ mod tests {
     const MADE: Generation = Generation(4);
 
     #[tokio::test(start_paused = true)]
-    async fn what_was_told_counts_until_it_is_old_or_the_machine_comes_in() {
-        let (findings, address) = (Findings::default(), Address::from("managers.m2"));
-        let found = BootFinding::Refused("it belongs to another member".to_owned());
-        assert!(findings.hear(&address, MADE, found.clone()));
-        assert!(!findings.clone().hear(&address, MADE, found.clone()), "nothing has changed");
+    async fn report_counts_until_it_expires_or_machine_joins() {
+        let (findings, address) = (BootReports::default(), Address::from("managers.m2"));
+        let found = BootReport::Refused("it belongs to another member".to_owned());
+        assert!(findings.record(&address, MADE, found.clone()));
+        assert!(!findings.clone().record(&address, MADE, found.clone()), "nothing has changed");
         assert_eq!(findings.all(), [(address.clone(), found.clone())]);
         findings.keep(|_, generation| generation == MADE);
         assert_eq!(findings.all().len(), 1);
         findings.keep(|_, generation| generation == Generation(5));
         assert_eq!(findings.all(), []);
-        findings.hear(&address, MADE, found.clone());
+        findings.record(&address, MADE, found.clone());
         findings.forget(&address);
         assert_eq!(findings.all(), []);
-        findings.hear(&address, MADE, found.clone());
-        tokio::time::advance(GOOD_FOR).await;
+        findings.record(&address, MADE, found.clone());
+        tokio::time::advance(REPORT_LIFETIME).await;
         assert_eq!(findings.all(), []);
-        assert!(findings.hear(&address, MADE, found), "the minimum interval is over");
+        assert!(findings.record(&address, MADE, found), "the minimum interval is over");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_finds_another_thing_each_time_is_told_on_once_a_minute() {
-        let (findings, address) = (Findings::default(), Address::from("managers.m2"));
-        let found = |number: u64| BootFinding::Refused(format!("the disk {number}"));
+    async fn changing_reports_are_logged_once_a_minute() {
+        let (findings, address) = (BootReports::default(), Address::from("managers.m2"));
+        let found = |number: u64| BootReport::Refused(format!("the disk {number}"));
         let mut told = 0;
         for second in 0..180 {
-            told += usize::from(findings.hear(&address, Generation(second % 2), found(second)));
+            told += usize::from(findings.record(&address, Generation(second % 2), found(second)));
             // Only the last report counts.
             assert_eq!(findings.all(), [(address.clone(), found(second))]);
             tokio::time::advance(Duration::from_secs(1)).await;
         }
         assert_eq!(told, 3);
         // Findings that were not reported before, and still apply, are reported now.
-        assert!(findings.hear(&address, MADE, found(0)));
-        assert!(!findings.hear(&address, MADE, found(1)));
-        tokio::time::advance(TELL_EVERY).await;
-        assert!(findings.hear(&address, MADE, found(1)));
+        assert!(findings.record(&address, MADE, found(0)));
+        assert!(!findings.record(&address, MADE, found(1)));
+        tokio::time::advance(LOG_INTERVAL).await;
+        assert!(findings.record(&address, MADE, found(1)));
     }
 }

@@ -7,15 +7,15 @@ use kit_lang::Diagnostic;
 use crate::codes;
 use crate::convert;
 use crate::diagnostics;
-use crate::eval::{GivenParam, GivenValue};
+use crate::eval::{InputValue, ParamBinding};
 use crate::hir::{Def, DefKind, Program};
-use crate::inputs::{GivenBy, Inputs, ParamInput, ParamValue};
+use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::report::Report;
 use crate::sources::Sources;
 use crate::value::{Data, Origin, OriginKind, Value};
 
 /// Hides the values of secrets in the text of diagnostics. A value for an unknown parameter may be a secret, too.
-pub(crate) fn hide_given(program: &Program, sources: &mut Sources, inputs: &Inputs) {
+pub(crate) fn hide_inputs(program: &Program, sources: &mut Sources, inputs: &Inputs) {
     let answers = inputs.answers.iter().filter_map(|(key, answer)| {
         let span = answer.span?;
         program.is_secret_lookup(key).then_some(span)
@@ -25,7 +25,7 @@ pub(crate) fn hide_given(program: &Program, sources: &mut Sources, inputs: &Inpu
 }
 
 /// Converts the values to the types of the parameters. Keys are indexes of definitions.
-pub(crate) fn given_params(program: &Program, inputs: &Inputs, report: &mut Report) -> BTreeMap<u32, GivenParam> {
+pub(crate) fn input_params(program: &Program, inputs: &Inputs, report: &mut Report) -> BTreeMap<u32, ParamBinding> {
     let mut given = BTreeMap::new();
     for (name, input) in &inputs.params {
         let params = || (0..).zip(&program.module(0).defs).filter(|(_, def)| matches!(def.kind, DefKind::Param { .. }));
@@ -33,14 +33,14 @@ pub(crate) fn given_params(program: &Program, inputs: &Inputs, report: &mut Repo
         let Some((index, def)) = found else {
             if !matches!(input.value, ParamValue::Unparsed) && !program.may_be_in_secret(input.name) {
                 let known = params().map(|(_, def)| program.names.text(def.name));
-                if input.by != GivenBy::Variable
+                if input.by != InputSource::Variable
                     && let Some(near) = report.nearest(name, known.clone())
                     && let Some((index, _)) = params().find(|(_, def)| program.names.text(def.name) == near)
                 {
                     // A parameter with a misspelt name is not missing.
                     let origin = Origin { kind: OriginKind::Param, module: 0, index };
-                    let value = GivenValue::Known(Value::new(Data::Error, origin));
-                    given.entry(index).or_insert(GivenParam { value, span: input.span, parts: None });
+                    let value = InputValue::Known(Value::new(Data::Error, origin));
+                    given.entry(index).or_insert(ParamBinding { value, span: input.span, parts: None });
                 }
                 unknown_parameter(name, input, known, report);
             }
@@ -49,14 +49,14 @@ pub(crate) fn given_params(program: &Program, inputs: &Inputs, report: &mut Repo
         let DefKind::Param { ty, .. } = &def.kind else { continue };
         let origin = Origin { kind: OriginKind::Param, module: 0, index };
         let value = if !check_source(program, def, name, input, report) {
-            GivenValue::Known(Value::new(Data::Error, origin))
+            InputValue::Known(Value::new(Data::Error, origin))
         } else if input.value == ParamValue::InParamsFile {
             let Some((module, value)) = program.value_in_params_file(input.span.source, name) else { continue };
-            GivenValue::Written(module, value)
+            InputValue::Written(module, value)
         } else {
             let value = match &input.value {
                 ParamValue::Text(text) => convert::from_text(program, text, ty, origin),
-                ParamValue::Data(value) if input.by == GivenBy::Revision => {
+                ParamValue::Data(value) if input.by == InputSource::Revision => {
                     convert::from_revision(program, value, ty, origin)
                 }
                 ParamValue::Data(value) => convert::from_graph(program, value, ty, origin),
@@ -64,7 +64,7 @@ pub(crate) fn given_params(program: &Program, inputs: &Inputs, report: &mut Repo
                     Ok(Value::new(Data::Error, origin))
                 }
             };
-            GivenValue::Known(value.unwrap_or_else(|problems| {
+            InputValue::Known(value.unwrap_or_else(|problems| {
                 let declared = program.span(0, def.name_span);
                 for error in problems.into_diagnostics(codes::PARAM_TYPE, input.parts.as_ref(), input.span, name) {
                     report.push(|_| error.with_label(declared, "declared here"));
@@ -72,7 +72,7 @@ pub(crate) fn given_params(program: &Program, inputs: &Inputs, report: &mut Repo
                 Value::new(Data::Error, origin)
             }))
         };
-        given.insert(index, GivenParam { value, span: input.span, parts: input.parts.clone() });
+        given.insert(index, ParamBinding { value, span: input.span, parts: input.parts.clone() });
     }
     given
 }
@@ -84,7 +84,7 @@ fn unknown_parameter<'n>(
     known: impl Iterator<Item = &'n str> + Clone,
     report: &mut Report,
 ) {
-    if input.by != GivenBy::Variable {
+    if input.by != InputSource::Variable {
         // A flag is not a file, so there is no fix.
         report.push(|names| Diagnostic { fix: None, ..diagnostics::unknown_parameter(names, input.name, name, known) });
     } else if let Some(near) = report.nearest(name, known) {
@@ -101,7 +101,7 @@ fn check_source(program: &Program, def: &Def, name: &str, input: &ParamInput, re
     let DefKind::Param { ty, .. } = &def.kind else { return true };
     let declared = program.span(0, def.name_span);
     let error = match (input.by, program.holds_secret(ty)) {
-        (GivenBy::Flag, true) => {
+        (InputSource::Flag, true) => {
             report.push(|_| {
                 let message = format!("the secret `{name}` is visible in the process list and the shell history");
                 Diagnostic::warning(codes::SECRET_IN_FLAG, input.span, message)
@@ -109,12 +109,12 @@ fn check_source(program: &Program, def: &Def, name: &str, input: &ParamInput, re
             });
             return true;
         }
-        (GivenBy::File { private: false }, true) => {
+        (InputSource::File { private: false }, true) => {
             let message = format!("other users can read the file with the secret `{name}`");
             Diagnostic::error(codes::SECRET_EXPOSED, input.span, message)
                 .with_help(format!("use chmod 600, or --secret {name}=@FILE"))
         }
-        (GivenBy::Secret, false) => {
+        (InputSource::Secret, false) => {
             let message = format!("the parameter `{name}` is not declared as a secret");
             Diagnostic::error(codes::NO_SECRET, input.span, message)
                 .with_help(format!("declare it as `{name}: secret<{}>`, or use --set", program.show(ty)))

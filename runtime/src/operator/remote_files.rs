@@ -11,11 +11,11 @@ use tokio::time::timeout;
 use super::Operator;
 
 /// Temporary directory with copied files, in a subdirectory for each member.
-pub struct Brought {
+pub struct CopiedFiles {
     directory: TempDir,
 }
 
-impl Brought {
+impl CopiedFiles {
     /// Creates the directory.
     ///
     /// # Errors
@@ -48,13 +48,13 @@ impl Operator {
     ///
     /// # Errors
     /// The last error.
-    pub async fn bring(&self, brought: &Brought, members: &[Address], names: &[&str]) -> Result<(), String> {
+    pub async fn bring(&self, brought: &CopiedFiles, members: &[Address], names: &[&str]) -> Result<(), String> {
         let mut outcome = Ok(());
         for member in members {
             let directory = brought.of(member);
             for name in names {
-                let asked = timeout(self.time_limit(), self.backend.file_elsewhere(member, name)).await;
-                match asked.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
+                let call_provider = timeout(self.time_limit(), self.backend.remote_file(member, name)).await;
+                match call_provider.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
                     // A file that cannot be written is not shown.
                     Ok(Some(bytes)) => {
                         let _ = fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join(name), bytes));
@@ -68,8 +68,8 @@ impl Operator {
     }
 
     /// Returns the managers on other machines whose files are accessible.
-    pub async fn members_elsewhere(&self) -> Vec<Address> {
-        if let Some(only) = self.backend.goes_through() {
+    pub async fn remote_managers(&self) -> Vec<Address> {
+        if let Some(only) = self.backend.only_reachable_member() {
             return vec![only.clone()];
         }
         let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Vec::new() };
