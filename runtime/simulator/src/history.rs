@@ -226,6 +226,10 @@ impl History {
         if self.state.as_ref().is_some_and(|old| old.revision != state.revision) {
             self.creations.clear();
         }
+        // An approval resets the failures, also if the operator got no answer to its commit.
+        for approval in state.approvals.iter().filter(|approval| !self.is_approved(approval)).collect::<Vec<_>>() {
+            self.creations.remove(approval.address());
+        }
         self.state = Some(state);
     }
 }

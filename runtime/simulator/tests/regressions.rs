@@ -3,7 +3,7 @@
 use kit_model::Policy;
 use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
 
-/// Lines with managers, workers, seed, and faults.
+/// Lines with managers, workers, members of a stateful service, seed, and faults.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");
 
 #[test]
@@ -11,7 +11,7 @@ fn fixed_schedules_break_nothing() {
     for line in SCHEDULES.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
         let mut words = line.split_whitespace();
         let mut number = || words.next().and_then(|word| word.parse::<u64>().ok()).expect(line);
-        let (managers, workers, seed) = (number(), number(), number());
+        let (managers, workers, members, seed) = (number(), number(), number(), number());
         let flags: Vec<&str> = words.collect();
         let faults: Vec<Fault> = flags
             .chunks(2)
@@ -22,6 +22,7 @@ fn fixed_schedules_break_nothing() {
             .collect();
         let size = |count: u64| u32::try_from(count).expect("a size");
         let cluster = SimulatedCluster::of_size(size(managers), size(workers)).expect("a cluster");
+        let cluster = if members > 0 { cluster.with_service(size(members)).expect("a cluster") } else { cluster };
         let run = Simulator::new(cluster, Policy::default()).run(seed, &faults, 0, false);
         assert_eq!(run.violation, None, "{line}");
     }

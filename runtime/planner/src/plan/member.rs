@@ -326,6 +326,13 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let address = &it.address;
         let node = it.observed.node_of(machine);
+        // A node votes before it is ready, and quorum recovery counts only members with a formed volume.
+        let votes = it.is_manager() && node.is_some_and(|node| node.manager.is_some());
+        if let Some(volume) = it.observed.volume().filter(|volume| votes && !volume.formed) {
+            self.start(address, OperationKind::Create, &input.spec.revision, 0)?;
+            let action = Action::MarkFormed { volume: volume.id.clone() };
+            return self.send(address, action, "volume has the state of a manager");
+        }
         let health = it.observed.assess(it.group.role, it.has_volume()).node;
         match (health, node) {
             (NodeHealth::NotNeeded, _) => return self.finish_operation(it, operation, machine, None),
@@ -514,7 +521,7 @@ impl<'s> Planner<'s> {
         self.send(&it.address, action, format!("node {} lost its state and still counts as a voter", node.id))
     }
 
-    /// Finishes the operation of a member after its node is ready: volume tag, former nodes, node settings, and time to stabilize.
+    /// Finishes the operation of a member after its node is ready: former nodes, node settings, and time to stabilize.
     fn finish_operation(
         &mut self,
         it: &MemberContext<'s>,
@@ -526,11 +533,6 @@ impl<'s> Planner<'s> {
         let address = &it.address;
         if let Some(node) = node.filter(|_| !it.is_manager() && input.inventory.ending.contains(&machine.id)) {
             return self.replace_ending(it, machine, node);
-        }
-        if let Some(volume) = it.observed.volume().filter(|volume| it.is_manager() && !volume.formed) {
-            self.start(address, OperationKind::Create, &input.spec.revision, 0)?;
-            let action = Action::MarkFormed { volume: volume.id.clone() };
-            return self.send(address, action, "volume has the state of a manager");
         }
         if operation.is_some_and(|operation| is_former(operation, machine)) {
             return self.continue_update(it, machine, node);

@@ -10,7 +10,7 @@ use kit_model::{
 };
 
 use super::{MemberContext, Planner, StepResult};
-use crate::repair;
+use crate::repair::{self, RepairStep};
 
 /// Time for the tasks of a node to move, if its group no longer exists.
 const DRAIN_MS: u64 = 300_000;
@@ -84,7 +84,9 @@ impl<'s> Planner<'s> {
         let removed = if is_manager { &input.removed_managers } else { &input.removed_workers };
         let group = input.spec.groups.get(address.group()).unwrap_or(removed);
         let it = MemberContext::new(input, group, address);
-        self.has_left_service(&it)?;
+        if let Err(condition) = self.has_left_service(&it) {
+            return self.keep_in_service(&it, condition);
+        }
         let live: Vec<&Machine> = it.observed.live().collect();
         if let Some(unknown) = live.iter().find(|machine| machine.state == MachineState::Unknown) {
             return repair::check_running(unknown);
@@ -129,6 +131,20 @@ impl<'s> Planner<'s> {
         self.end(address);
         self.update.reset_failures(address);
         Ok(())
+    }
+
+    /// Starts a member that has to leave its service, and attaches its volume, while no other member can remove it. The members that stay
+    /// may need it for their quorum. A terminated machine is not replaced.
+    fn keep_in_service(&mut self, it: &MemberContext<'s>, condition: Condition) -> StepResult {
+        let is_needed = condition == Condition::LeavingService { by: None } && it.observed.live().next().is_some();
+        let has_volume = it.observed.volume().is_some();
+        match repair::next_step(it.observed, None, has_volume, self.input.inventory) {
+            Ok(RepairStep::Send(action, why)) if is_needed => {
+                self.start(&it.address, OperationKind::Remove, &self.input.spec.revision, RESERVED_WHILE_REMOVING)?;
+                self.send(&it.address, action, why)
+            }
+            _ => Err(condition),
+        }
     }
 
     fn demote_removed(&mut self, it: &MemberContext<'s>, voter: &Node) -> StepResult {

@@ -21,7 +21,8 @@ struct Removal {
     by: Address,
 }
 
-/// Returns the members of the service of `address`, for the orders of its machine. `None` if the revision has no such member of a service, or none was created yet.
+/// Returns the members of the service of `address`, for the orders of its machine. `None` if neither the revision nor the service has
+/// this member, or the service was not created yet.
 #[must_use]
 pub fn membership(
     state: &ClusterState,
@@ -30,9 +31,11 @@ pub fn membership(
     address: &Address,
 ) -> Option<Membership> {
     let group = spec.group_of(address).filter(|group| group.service.is_some())?;
-    let (id, ip) = (address.within_group()?, spec.members.get(address)?.ip?);
-    let members = state.services.get(&group.name)?;
-    let is_member = members.get(id).is_some_and(|member| member.stage != ServiceStage::Joining);
+    let (id, members) = (address.within_group()?, state.services.get(&group.name)?);
+    let recorded = members.get(id).filter(|member| member.stage != ServiceStage::Joining);
+    // A member that has to leave still counts for the quorum of the service, so it must be able to start.
+    let ip = spec.members.get(address).and_then(|member| member.ip).or(recorded.map(|member| member.ip))?;
+    let is_member = recorded.is_some();
     let others = members.iter().map(|(id, member)| (id.clone(), member.ip));
     let members = others.chain([(id.to_owned(), ip)]).collect();
     let removal = next_removal(state, group, services).filter(|removal| removal.by == *address);
@@ -164,7 +167,7 @@ impl<'s> Planner<'s> {
     /// Creates the machine of a new member, if all others are healthy and none of them is being replaced.
     fn start_joining(&mut self, it: &MemberContext<'s>) -> StepResult {
         let is_busy = |(address, operation): &(&Address, &Operation)| {
-            address.group() == it.group.name && operation.kind != OperationKind::Remove
+            it.group.members.contains(address) && operation.kind != OperationKind::Remove
         };
         let busy = self.update.state().operations.iter().find(is_busy).map(|(address, _)| address.clone());
         if let Some(address) = busy.or_else(|| self.unhealthy_member(it)) {

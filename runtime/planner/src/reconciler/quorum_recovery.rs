@@ -149,7 +149,13 @@ impl Reconciler {
         let Some((mut turn, is_uncertain)) = turn else {
             self.quorum_loss.short_ms = None;
             self.start_engine(now, out);
-            return Err(no_quorum());
+            // A manager that runs may have lost its vote. So the machines of this recovery still get their volumes.
+            let unfinished = self.unfinished_machines(&spec, &inventory);
+            if unfinished.is_empty() {
+                return Err(no_quorum());
+            }
+            self.send_recovery_steps(&state, &spec, &inventory, &unfinished, now, out);
+            return Ok(());
         };
         if is_uncertain {
             turn += UNCERTAIN_TURNS;
@@ -181,14 +187,40 @@ impl Reconciler {
             let text = "quorum lost: this controller starts stopped managers and replaces missing ones";
             out.push(report(Level::Warn, "recovery", None, text.to_owned()));
         }
+        self.send_recovery_steps(&state, &spec, &inventory, managers, now, out);
+        Ok(())
+    }
+
+    /// Returns the managers whose machine the running recovery created, and that do not run with their volume yet.
+    fn unfinished_machines(&self, spec: &Spec, inventory: &Inventory) -> Vec<Address> {
+        let swarm = SwarmView::default();
+        let observed = ObservedState::new(spec, inventory, &swarm);
+        let is_unfinished = |address: &&Address| {
+            let member = observed.member(address);
+            member.live().next().is_some() && !member.assess(Role::Plain, true).may_run()
+        };
+        let created = self.quorum_loss.created.keys().filter(|_| self.role == ControllerRole::Recovering);
+        created.filter(is_unfinished).cloned().collect()
+    }
+
+    /// Sends the next request for each of `managers`.
+    fn send_recovery_steps(
+        &mut self,
+        state: &ClusterState,
+        spec: &Spec,
+        inventory: &Inventory,
+        managers: &[Address],
+        now: Now,
+        out: &mut Vec<Effect>,
+    ) {
         let (mut steps, mut blocked) = (Vec::new(), Vec::new());
         let swarm = SwarmView::default();
-        let observed = ObservedState::new(&spec, &inventory, &swarm);
+        let observed = ObservedState::new(spec, inventory, &swarm);
         for address in managers {
-            if self.has_left(&state, address) {
+            if self.has_left(state, address) {
                 continue;
             }
-            match self.recovery_step(&state, &spec, &observed, &inventory, address, now) {
+            match self.recovery_step(state, spec, &observed, inventory, address, now) {
                 Ok(None) => {}
                 Ok(Some((action, why))) => steps.push(Step { address: address.clone(), action, why }),
                 Err(reason) => blocked.push(BlockedCondition { address: Some(address.clone()), reason }),
@@ -197,13 +229,12 @@ impl Reconciler {
         self.report_conditions(blocked, out);
         if steps.is_empty() {
             self.lease_guard = LeaseGuard::closed();
-            return Ok(());
+            return;
         }
         let not_after_boot_ms = now.boot_ms.saturating_add(self.policy.lease_ms);
         self.lease_guard = LeaseGuard::recovery(not_after_boot_ms);
         self.last.plan.steps.clone_from(&steps);
         self.send(steps, Authority::Recovery, not_after_boot_ms, now, out);
-        Ok(())
     }
 
     /// Returns the next request for one manager: start it, attach its volume, or create it again. Only managers with a formed volume are

@@ -129,7 +129,9 @@ pub(super) fn i2(moment: &CheckInput<'_>) -> Result<(), String> {
         }
     }
     for (other, disruption) in &history.disruptions {
-        if *other == address || (what == "demoted" && is_down) {
+        // A demotion that has no effect yet does not delay the repair of a manager that is down.
+        let still_votes = disruption.what == "demoted" && !disruption.was_down;
+        if *other == address || (is_down && (what == "demoted" || still_votes)) {
             continue;
         }
         match disruption.ended_ms {
