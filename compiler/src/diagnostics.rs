@@ -80,6 +80,12 @@ pub(crate) fn unquoted_string(span: Span, name: &str, string: &str) -> Diagnosti
         .with_help(format!("a string needs quotes: \"{string}\""))
 }
 
+/// Terraform's `aws_vpc.net.id` instead of `net`.
+pub(crate) fn resource_by_type(span: Span, kind: &str, name: &str) -> Diagnostic {
+    Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{kind}`"))
+        .with_help(format!("a resource has only its name: `{name}`"))
+}
+
 /// `var.size` instead of `size`.
 pub(crate) fn value_by_name(span: Span, field: Span, prefix: &str, name: &str) -> Diagnostic {
     Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{prefix}`"))

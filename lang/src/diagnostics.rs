@@ -48,6 +48,9 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 Expected::Equals if own == "{" => {
                     diagnostic.with_help("a field is `name = { … }`, and a member is `member name { … }`")
                 }
+                Expected::Equals if own == ":" && before.ends_with('"') => diagnostic
+                    .with_help("use `name = value`; only keys of maps can have quotes")
+                    .with_fix(span(start, end), " =", true),
                 Expected::Value | Expected::Equals => with_hint(diagnostic, text, start, end, span),
                 Expected::Comma if own == "=" => diagnostic.with_help(UNCLOSED_BEFORE),
                 Expected::Comma => {
@@ -84,6 +87,14 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 let message = format!("{} closes no bracket", quoted(own));
                 return new(codes::UNMATCHED, message).with_help("remove it, or open the bracket before it");
             }
+            if *place == ErrorContext::BelowDeclaration
+                && let Some(brace) = indented_closing_brace(text, start)
+            {
+                let message = "`}` ends the declaration, but indented lines follow".to_owned();
+                return Diagnostic::error(codes::UNMATCHED, span(brace, brace + 1), message)
+                    .with_label(span(start, end), "outside of the declaration")
+                    .with_help("remove one `}`");
+            }
             let diagnostic = new(code, format!("expected {what}, found {}", found(text, start, end)));
             if let Some((code, advice)) = hint_after_word(text, start) {
                 return Diagnostic { code, ..diagnostic.with_help(advice) };
@@ -115,6 +126,9 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
             let at = text.get(..*before).map_or(*before, |before| before.trim_end().len());
             new(codes::UNCLOSED, format!("`{own}` is not closed"))
                 .with_label(span(at, at), format!("expected `{closing}`"))
+        }
+        Problem::UnterminatedString if text[..start].ends_with(char::is_alphanumeric) && own.trim_end() == "\"" => {
+            new(codes::UNTERMINATED_STRING, "the string has no opening quote".to_owned())
         }
         Problem::UnterminatedString => new(codes::UNTERMINATED_STRING, "the string is not closed".to_owned())
             .with_help("a string ends on its line with `\"`; a quote in it is `\\\"`"),
@@ -233,7 +247,7 @@ const HINTS_AFTER_WORD: &[(&str, Code, &str)] = &[
     ("not ", codes::FOREIGN_OPERATOR, "use `!` for `not`"),
     ("assert ", codes::FOREIGN_OPERATOR, "use `require condition else \"message\"`"),
     ("with ", codes::EXPECTED_PART, "use `with { name = value }`"),
-    ("f\"", codes::UNEXPECTED, "remove `f`: each string can have `${name}`"),
+    ("f\"", codes::UNEXPECTED, "remove `f`, and use `${name}` for `{name}`"),
     ("list(", codes::UNEXPECTED, "use `list<string>`"),
     ("set(", codes::UNEXPECTED, "use `list<string>`"),
     ("map(", codes::UNEXPECTED, "use `map<string>`"),
@@ -249,6 +263,13 @@ fn hint_after_word(text: &str, start: usize) -> Option<(Code, &'static str)> {
     let is_whole = |written: &str| text[word..].starts_with(written) && written.len() >= before.len() - word;
     let hint = HINTS_AFTER_WORD.iter().find(|(written, ..)| is_whole(written))?;
     Some((hint.1, hint.2))
+}
+
+/// The offset of the `}` before `at`, if it ends an indented line. The last line of a declaration is not indented.
+fn indented_closing_brace(text: &str, at: usize) -> Option<usize> {
+    let before = text.get(..at)?.trim_end().strip_suffix('}')?;
+    let line = before.rsplit('\n').next()?;
+    (line.starts_with([' ', '\t']) && !line.contains('#')).then_some(before.len())
 }
 
 /// The value of a field, if it is one word with `:` or `/` at `at`, such as `docker:27-dind`.
@@ -291,6 +312,7 @@ fn with_hint(
     // The longest first: `===` before `=`.
     let hint = HINTS.iter().filter(|(hint, ..)| matches(hint)).max_by_key(|(hint, ..)| hint.len());
     if let Some((number, literal)) = with_unit(text, word, start) {
+        let diagnostic = Diagnostic { message: "a number and its unit must be one word".to_owned(), ..diagnostic };
         return diagnostic.with_help(format!("use `{literal}`")).with_fix(span(number, end), literal, true);
     }
     if let Some((written, code, advice, replacement)) = hint {

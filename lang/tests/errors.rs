@@ -51,7 +51,7 @@ const CASES: &[(&str, &[&str])] = &[
     ),
     (
         "group g: swarm.Manager {\n  member m1 { ip = 10.0.0.1 } }\n  member m2 { ip = 10.0.0.2 }\n}\nlet a = 1",
-        &["3:3 expected a declaration, found `member` (a `member` belongs in the braces of a `group`)"],
+        &["2:31 `}` ends the declaration, but indented lines follow (remove one `}`)"],
     ),
     ("cluster {\n  labels = {\n    a = 1\n  name = \"x\"\n}\nlet a = 1", &["2:12 `{` is not closed"]),
     (

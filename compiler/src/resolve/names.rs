@@ -155,7 +155,10 @@ impl Resolver<'_> {
             {
                 return diagnostics::value_by_name(span, field.span(source), text, field.text());
             }
-            diagnostics::undefined(names, span, text, known.clone(), help)
+            match field.as_ref().filter(|field| is_known(field.text()) && text.contains('_')) {
+                Some(field) => diagnostics::resource_by_type(span, text, field.text()),
+                None => diagnostics::undefined(names, span, text, known.clone(), help),
+            }
         });
     }
 }

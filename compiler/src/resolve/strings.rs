@@ -68,7 +68,11 @@ impl Resolver<'_> {
                 Self::mark_used(&self.used, index);
             }
             let offset = |at: usize| u32::from(token.text_range().start()) + u32::try_from(at).unwrap_or(0);
-            found.push((name, TextSpan { start: offset(at), end: offset(text.len() - rest.len() + end) }));
+            // With the closing braces of `{name}` and `{{ name }}`.
+            let after = rest[end..].trim_start();
+            let after =
+                if sign == "{" && after.starts_with('}') { after.trim_start_matches('}') } else { &rest[end..] };
+            found.push((name, TextSpan { start: offset(at), end: offset(text.len() - after.len()) }));
         }
         found
     }
