@@ -138,7 +138,7 @@ impl SshProvider {
         errors.extend(targets.values().filter_map(|target| power_of(spec, &target.address).err()));
         let takeover = swarm.filter(|_| !is_formed(list.as_ref(), &reports));
         if let (Some(swarm), true) = (&takeover, errors.is_empty()) {
-            check_takeover(swarm, &targets)?;
+            check_takeover(swarm, &targets, &new)?;
         }
         all_errors(errors)?;
         Ok(HostComparison { list, reports, new, takeover })

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use kit_model::{ClusterUid, MachineId, NewHost, NodeId};
 
-use super::inspect::{Facts, FoundSwarm};
+use super::inspect::{Facts, FoundNode, FoundSwarm};
 use super::provider::Target;
 use crate::machine::{BOOT_DOCUMENT, ENGINE_STATE};
 
@@ -138,7 +138,11 @@ impl Candidate {
 
 /// Checks that Kit can take over `swarm` with the hosts of a file. The managers must be the same: a leader without a controller would repair
 /// nothing, and a first manager outside of the Swarm would initialize a second one.
-pub(super) fn check_takeover(swarm: &FoundSwarm, targets: &BTreeMap<IpAddr, Target>) -> Result<(), String> {
+pub(super) fn check_takeover(
+    swarm: &FoundSwarm,
+    targets: &BTreeMap<IpAddr, Target>,
+    new: &BTreeMap<IpAddr, Candidate>,
+) -> Result<(), String> {
     if swarm.is_autolocked {
         return Err("the Swarm has autolock, so a manager that restarts needs a person; \
                     `docker swarm update --autolock=false` turns it off"
@@ -150,6 +154,13 @@ pub(super) fn check_takeover(swarm: &FoundSwarm, targets: &BTreeMap<IpAddr, Targ
         return Err(format!(
             "the file lacks the manager {}{ip}: add it, or run `docker node demote {}`",
             node.hostname, node.id
+        ));
+    }
+    let host_of = |node: &FoundNode| new.get(&node.ip?).filter(|host| host.node().is_none());
+    if let Some((node, host)) = managers().find_map(|node| Some((node, host_of(node)?))) {
+        return Err(format!(
+            "{} ({}) no longer runs as the manager {}: run `docker node demote {}` on another manager, and add the host to the file after the takeover",
+            host.target.address, host.ip, node.hostname, node.id
         ));
     }
     match targets.iter().find(|(ip, target)| target.is_manager && !managers().any(|node| node.ip == Some(**ip))) {
@@ -225,10 +236,22 @@ mod tests {
 
     #[test]
     fn takeover_needs_the_same_managers() {
-        assert_eq!(check_takeover(&swarm(&["manager", "worker", "worker", "worker"]), &targets()), Ok(()));
-        let unlisted = check_takeover(&swarm(&["manager", "worker", "worker", "manager"]), &targets());
+        assert_eq!(
+            check_takeover(&swarm(&["manager", "worker", "worker", "worker"]), &targets(), &BTreeMap::new()),
+            Ok(())
+        );
+        let unlisted =
+            check_takeover(&swarm(&["manager", "worker", "worker", "manager"]), &targets(), &BTreeMap::new());
         assert!(unlisted.unwrap_err().contains("docker node demote n4"));
-        let outside = check_takeover(&swarm(&["worker", "manager"]), &targets());
+        let outside = check_takeover(&swarm(&["worker", "manager"]), &targets(), &BTreeMap::new());
         assert!(outside.unwrap_err().starts_with("managers.m1 (10.0.0.1) is not a manager"));
+    }
+
+    #[test]
+    fn takeover_refuses_a_manager_without_its_node() {
+        let swarm = swarm(&["manager", "worker", "worker"]);
+        let check = |facts| check_takeover(&swarm, &targets(), &BTreeMap::from([(ip(1), manager(&[facts]))]));
+        assert_eq!(check(NODE), Ok(()));
+        assert!(check(FRESH).unwrap_err().starts_with("managers.m1 (10.0.0.1) no longer runs as the manager"));
     }
 }
