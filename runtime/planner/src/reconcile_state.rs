@@ -365,7 +365,7 @@ impl ReconcileState {
         self.draining.get(&node.id).map_or(0, |since| now.since(*since))
     }
 
-    pub(crate) fn finding(&self, address: &Address) -> Option<&BootReport> {
+    pub(crate) fn boot_report(&self, address: &Address) -> Option<&BootReport> {
         self.findings.get(address)
     }
 
@@ -377,7 +377,7 @@ impl ReconcileState {
 
     /// Time in which a creation for `address` may still take effect. For requests of an earlier leader, it counts from the start of
     /// this one.
-    pub(crate) fn unconfirmed_left(&self, address: &Address, now: Now, policy: &Policy) -> u64 {
+    pub(crate) fn confirmation_wait_ms(&self, address: &Address, now: Now, policy: &Policy) -> u64 {
         let since = self.unconfirmed.get(address).copied().unwrap_or(self.began_ms).max(self.began_ms);
         policy.settle_ms.saturating_sub(now.since(since))
     }

@@ -40,7 +40,7 @@ pub struct Reconciler {
     unloadable: Option<(RevisionId, String, u64)>,
     reconcile_state: Option<ReconcileState>,
     observing: Option<Pending>,
-    writing: Option<Writing>,
+    writing: Option<PendingWrite>,
     requests: Option<SentRequests>,
     hooks: BTreeMap<EffectId, hooks::RunningHook>,
     lease_guard: LeaseGuard,
@@ -80,15 +80,15 @@ struct Pending {
 
 /// A write of the cluster state without an answer.
 #[derive(Debug, Clone)]
-struct Writing {
+struct PendingWrite {
     effect: Pending,
     state: Box<ClusterState>,
-    then: Then,
+    then: AfterCommit,
 }
 
 /// Next action after a committed write.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Then {
+enum AfterCommit {
     Nothing,
     Send(Vec<Step>),
     TransferLeadership(Address),
@@ -368,8 +368,9 @@ impl Reconciler {
         let led = std::mem::replace(&mut self.leads, leads);
         if leads {
             if !led {
-                let others_end_ms = self.quorum_loss.others_end_ms(self.acted_alone(&seen), &self.policy, now);
-                self.recovery_until_ms = self.recovery_until_ms.max(others_end_ms);
+                let other_recovery_deadline_ms =
+                    self.quorum_loss.other_recovery_deadline_ms(self.was_last_holder(&seen), &self.policy, now);
+                self.recovery_until_ms = self.recovery_until_ms.max(other_recovery_deadline_ms);
                 self.reconcile_state = Some(ReconcileState::new(now));
                 self.lease_guard = LeaseGuard::closed();
                 self.role = ControllerRole::Waiting;
@@ -406,7 +407,7 @@ impl Reconciler {
     }
 
     /// True if no other controller acted since the machine booted, as in a new cluster or after a restart of kitc.
-    fn acted_alone(&self, seen: &Observation) -> bool {
+    fn was_last_holder(&self, seen: &Observation) -> bool {
         match &seen.cluster_state {
             Ok(Some(state)) => state.value.holder.as_ref().is_none_or(|holder| *holder == self.me()),
             Ok(None) => true,
@@ -560,7 +561,7 @@ impl Reconciler {
         let state = Box::new(ClusterState::first(uid, revision.clone()));
         out.push(Effect::CreateState { id: effect.id, cluster_state: state.clone(), revision });
         out.push(report(Level::Info, "forms", None, "new cluster: writing the first cluster state".to_owned()));
-        self.writing = Some(Writing { effect, state, then: Then::Nothing });
+        self.writing = Some(PendingWrite { effect, state, then: AfterCommit::Nothing });
         Ok(())
     }
 
@@ -653,19 +654,19 @@ impl Reconciler {
         let is_idle = !changes && plan.steps.is_empty() && !is_busy && !is_waiting;
         self.last.converged = is_idle && plan.transfer_leadership.is_none();
         let then = if let Some(address) = &plan.transfer_leadership {
-            Then::TransferLeadership(address.clone())
+            AfterCommit::TransferLeadership(address.clone())
         } else if !plan.steps.is_empty() {
-            Then::Send(plan.steps.clone())
+            AfterCommit::Send(plan.steps.clone())
         } else {
-            Then::Nothing
+            AfterCommit::Nothing
         };
         let mut next = plan.cluster_state.clone().unwrap_or_else(|| Box::new(state.clone()));
         self.last.plan = plan;
-        if then == Then::Nothing && !changes && !self.closes_lease(&state, is_busy, now) {
+        if then == AfterCommit::Nothing && !changes && !self.closes_lease(&state, is_busy, now) {
             self.observe_in(if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms }, now);
             return;
         }
-        let sends = matches!(then, Then::Send(_));
+        let sends = matches!(then, AfterCommit::Send(_));
         let epoch = state.epoch;
         let starts = next.operations.values().any(|operation| operation.generation.0 > epoch.0)
             || next.batches.iter().any(|batch| batch.generation.0 > epoch.0);
@@ -683,7 +684,7 @@ impl Reconciler {
         self.lease_guard = LeaseGuard::closed();
         let effect = Pending { id: self.effect_id(), started_ms: now.boot_ms };
         out.push(Effect::CommitState { id: effect.id, base: version, cluster_state: next.clone() });
-        self.writing = Some(Writing { effect, state: next, then });
+        self.writing = Some(PendingWrite { effect, state: next, then });
     }
 
     /// True if the lease of this controller is still open in the cluster state and no longer needed. With a closed lease, a successor
@@ -730,8 +731,8 @@ impl Reconciler {
         // The lease lasts from the start of the write.
         let lease = Lease { epoch, not_after_boot_ms: writing.effect.started_ms.saturating_add(self.policy.lease_ms) };
         match writing.then {
-            Then::Nothing => {}
-            Then::TransferLeadership(address) => {
+            AfterCommit::Nothing => {}
+            AfterCommit::TransferLeadership(address) => {
                 // After a longer write, the quorum may have changed.
                 if now.boot_ms < lease.not_after_boot_ms {
                     self.stop_engine(address, now, out);
@@ -740,7 +741,7 @@ impl Reconciler {
                     out.push(report(Level::Warn, "late", Some(address), text));
                 }
             }
-            Then::Send(steps) => {
+            AfterCommit::Send(steps) => {
                 if now.boot_ms.saturating_add(self.policy.lease_margin_ms) >= lease.not_after_boot_ms {
                     let text = "writing the cluster state took longer than the lease; trying again".to_owned();
                     out.push(report(Level::Warn, "late", None, text));

@@ -58,7 +58,7 @@ impl<'s> Planner<'s> {
         }
         if operation.request.is_some() || restore.as_ref().is_some_and(|(_, after)| operation.generation < *after) {
             // The tokens of this generation belong to the former volume.
-            return match self.unconfirmed_left(it) {
+            return match self.confirmation_wait_ms(it) {
                 0 => self.update.start(&it.address, operation.kind, &operation.revision, 0, input.policy),
                 left_ms => Err(Condition::OutcomeUnknown { what: "create volume".to_owned(), left_ms }),
             };

@@ -39,7 +39,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that a manager may be repaired, which may stop it.
     ///
-    /// Of several open operations, the one with the first [`Self::turn`] continues. An operation that has not stopped anything yet
+    /// Of several open operations, the one with the first [`Self::priority`] continues. An operation that has not stopped anything yet
     /// waits for the others, so that no two wait for each other.
     pub(super) fn may_repair(&self, it: &MemberContext<'s>) -> StepResult {
         let input = self.input;
@@ -53,10 +53,11 @@ impl<'s> Planner<'s> {
         }
         // The repair of a manager that does not answer stops nothing.
         let answers = it.observed.has_healthy_voter();
-        let own = self.turn(&it.address).map(|turn| (turn, &it.address));
+        let own = self.priority(&it.address).map(|priority| (priority, &it.address));
         for (address, operation) in self.other_operations(&it.address) {
             let is_idle = self.is_waiting(address, operation) || (!answers && self.is_held_up(address));
-            let is_first = own.is_none_or(|own| self.turn(address).is_some_and(|turn| (turn, address) < own));
+            let is_first =
+                own.is_none_or(|own| self.priority(address).is_some_and(|priority| (priority, address) < own));
             if !is_idle && is_first {
                 return wait_for(address);
             }
@@ -136,8 +137,8 @@ impl<'s> Planner<'s> {
         if members.contains_key(other) {
             return self.is_waiting(other, operation);
         }
-        let turn = |address| self.turn(address).map(|turn| (turn, address));
-        turn(&it.address).is_some_and(|own| turn(other).is_some_and(|turn| own < turn))
+        let priority = |address| self.priority(address).map(|priority| (priority, address));
+        priority(&it.address).is_some_and(|own| priority(other).is_some_and(|priority| own < priority))
     }
 
     /// Another manager that is being created, repaired or replaced right now.
@@ -169,7 +170,7 @@ impl<'s> Planner<'s> {
 
     /// Position of an open operation among those of the managers: members that are down or have no vote come first, then the oldest
     /// operation. A failed operation restarts with a new generation, but its member is still down and keeps its position.
-    pub(super) fn turn(&self, address: &Address) -> Option<(bool, Generation)> {
+    pub(super) fn priority(&self, address: &Address) -> Option<(bool, Generation)> {
         let operation = self.update.state().operations.get(address)?;
         let has_vote = |node: &&Node| node.manager.is_some() && node.role == NodeRole::Manager;
         let is_down = (operation.stops_machine() && !self.is_waiting(address, operation))

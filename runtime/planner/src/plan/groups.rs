@@ -22,8 +22,8 @@ impl<'s> Planner<'s> {
         let members = group.members.iter().map(|address| MemberContext::new(self.input, group, address));
         let mut members: Vec<_> = members.collect();
         members.sort_by_cached_key(|it| {
-            let turn = self.turn(&it.address);
-            (turn.is_none(), turn)
+            let priority = self.priority(&it.address);
+            (priority.is_none(), priority)
         });
         for it in &members {
             self.plan_member(it);
@@ -40,7 +40,7 @@ impl<'s> Planner<'s> {
 
     /// True if a spot worker reported a rebalance recommendation. Nothing confirms the report, so it only starts an update, within the group's budget.
     fn must_rebalance(&self, it: &MemberContext<'s>) -> bool {
-        let Some(BootReport::Rebalance(generation)) = self.input.reconcile_state.finding(&it.address) else {
+        let Some(BootReport::Rebalance(generation)) = self.input.reconcile_state.boot_report(&it.address) else {
             return false;
         };
         it.group.role == Role::Worker

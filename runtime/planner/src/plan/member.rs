@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, Availability, BootReport, Condition, Generation, GroupSpec, HostProblem, MEMBER_LABEL,
-    Machine, MachineId, MachineRequest, MachineState, Node, NodeRole, NodeState, Operation, OperationKind, RevisionId,
-    Role, ServiceStage, SnapshotId, Token, Volume,
+    Machine, MachineId, MachineRequest, MachineState, Node, NodeRole, NodeState, Operation, OperationKind,
+    Reachability, RevisionId, Role, ServiceStage, SnapshotId, Token, Volume,
 };
 
 use super::{MemberContext, Planner, StepResult};
@@ -131,7 +131,7 @@ impl<'s> Planner<'s> {
         let is_new_volume = it.has_volume() && it.observed.volume().is_none();
         // Before a request is recorded, only a volume may have been requested.
         let is_unsent = operation.request.is_none() && input.state.operations.contains_key(address) && !is_new_volume;
-        if *wanted != operation.revision && (is_unsent || self.unconfirmed_left(it) == 0) {
+        if *wanted != operation.revision && (is_unsent || self.confirmation_wait_ms(it) == 0) {
             self.update.start(address, operation.kind, wanted, 0, input.policy)?;
             let restarted = self.update.state().operation(address);
             return restarted.map_or(Ok(()), |restarted| self.create_machine(it, &restarted));
@@ -139,8 +139,8 @@ impl<'s> Planner<'s> {
         self.create_machine(it, operation)
     }
 
-    pub(super) fn unconfirmed_left(&self, it: &MemberContext<'s>) -> u64 {
-        self.input.reconcile_state.unconfirmed_left(&it.address, self.input.now, self.input.policy)
+    pub(super) fn confirmation_wait_ms(&self, it: &MemberContext<'s>) -> u64 {
+        self.input.reconcile_state.confirmation_wait_ms(&it.address, self.input.now, self.input.policy)
     }
 
     /// Revision that the machine of an open operation should have now.
@@ -164,7 +164,7 @@ impl<'s> Planner<'s> {
                 return Err(Condition::AnotherDisrupted { address: other.clone() });
             }
         }
-        let left_ms = self.unconfirmed_left(it);
+        let left_ms = self.confirmation_wait_ms(it);
         if is_new && left_ms > 0 && self.input.reconcile_state.is_unconfirmed(address) {
             return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
         }
@@ -212,7 +212,7 @@ impl<'s> Planner<'s> {
             None => self.reproduces_batch(address, spec),
         };
         if !is_recorded {
-            if self.unconfirmed_left(it) == 0 {
+            if self.confirmation_wait_ms(it) == 0 {
                 let revision = self.repair_revision(it.group, address, None);
                 self.update.start(address, operation.kind, revision, 0, input.policy)?;
             }
@@ -327,7 +327,10 @@ impl<'s> Planner<'s> {
         let address = &it.address;
         let node = it.observed.node_of(machine);
         // A node votes before it is ready, and quorum recovery counts only members with a formed volume.
-        let votes = it.is_manager() && node.is_some_and(|node| node.manager.is_some());
+        let votes = it.is_manager()
+            && node
+                .and_then(|node| node.manager)
+                .is_some_and(|status| status.reachability != Reachability::Unreachable);
         if let Some(volume) = it.observed.volume().filter(|volume| votes && !volume.formed) {
             self.start(address, OperationKind::Create, &input.spec.revision, 0)?;
             let action = Action::MarkFormed { volume: volume.id.clone() };
@@ -343,7 +346,7 @@ impl<'s> Planner<'s> {
         }
         let has_reported = node.is_some() || health == NodeHealth::Down;
         if let Some(loss) = self.lost_state(it, operation, machine, node) {
-            return match self.input.reconcile_state.finding(address) {
+            return match self.input.reconcile_state.boot_report(address) {
                 Some(BootReport::DockerFails(_)) => self.replace_image(it, operation, machine, loss),
                 _ => self.replace_lost_state(it, machine, loss),
             };
@@ -442,7 +445,7 @@ impl<'s> Planner<'s> {
             operation.generation == machine.ownership.generation && self.joins_as_new_node(it, operation)
         });
         let had_state = it.observed.volume().is_some_and(|volume| volume.formed) && !is_rejoining;
-        let (why, keeps_disk) = match self.input.reconcile_state.finding(&it.address)? {
+        let (why, keeps_disk) = match self.input.reconcile_state.boot_report(&it.address)? {
             BootReport::NewNode(found) if had_state => (found.to_string(), true),
             BootReport::DockerFails(why) if had_state => (format!("Docker fails at every start: {why}"), true),
             BootReport::Refused(why) => (why.clone(), false),
@@ -738,7 +741,7 @@ impl<'s> Planner<'s> {
         let address = &it.address;
         let mut restore = self.restore_order(address);
         if restore.as_ref().is_some_and(|(_, after)| operation.generation < *after) {
-            let left_ms = self.unconfirmed_left(it);
+            let left_ms = self.confirmation_wait_ms(it);
             let has_volume = it.observed.volume().is_some();
             if left_ms == 0 || (operation.request.is_none() && has_volume) {
                 // With the generation of this operation, a new volume would look like one from before the order.

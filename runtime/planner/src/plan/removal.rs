@@ -140,7 +140,7 @@ impl<'s> Planner<'s> {
         let has_volume = it.observed.volume().is_some();
         match repair::next_step(it.observed, None, has_volume, self.input.inventory) {
             Ok(RepairStep::Send(action, why)) if is_needed => {
-                self.start(&it.address, OperationKind::Remove, &self.input.spec.revision, RESERVED_WHILE_REMOVING)?;
+                self.start(&it.address, OperationKind::Repair, &self.input.spec.revision, RESERVED_WHILE_REMOVING)?;
                 self.send(&it.address, action, why)
             }
             _ => Err(condition),

@@ -67,11 +67,15 @@ impl QuorumLoss {
     }
 
     /// Returns the time until which a recovery of another controller may still send requests. Each recovery ends with the first leader,
-    /// and the next one starts after a minute without one. A new controller does not know about earlier ones, unless it `acted_alone`.
-    pub(super) fn others_end_ms(&self, acted_alone: bool, policy: &Policy, now: Now) -> u64 {
+    /// and the next one starts after a minute without one. A new controller does not know about earlier ones, unless it `was_last_holder`.
+    pub(super) fn other_recovery_deadline_ms(&self, was_last_holder: bool, policy: &Policy, now: Now) -> u64 {
         let may_run_now = self.no_leader_ms.is_some_and(|since| now.since(since) >= policy.recovery_after_ms);
         let led_ms = if may_run_now { None } else { self.first_led_ms };
-        if acted_alone && !may_run_now { 0 } else { led_ms.unwrap_or(now.boot_ms).saturating_add(policy.takeover_ms) }
+        if was_last_holder && !may_run_now {
+            0
+        } else {
+            led_ms.unwrap_or(now.boot_ms).saturating_add(policy.takeover_ms)
+        }
     }
 
     /// True if a recovery may start and the next listing is due. Elections are observed more often, and must not wait for the provider.
@@ -149,13 +153,7 @@ impl Reconciler {
         let Some((mut turn, is_uncertain)) = turn else {
             self.quorum_loss.short_ms = None;
             self.start_engine(now, out);
-            // A manager that runs may have lost its vote. So the machines of this recovery still get their volumes.
-            let unfinished = self.unfinished_machines(&spec, &inventory);
-            if unfinished.is_empty() {
-                return Err(no_quorum());
-            }
-            self.send_recovery_steps(&state, &spec, &inventory, &unfinished, now, out);
-            return Ok(());
+            return Err(no_quorum());
         };
         if is_uncertain {
             turn += UNCERTAIN_TURNS;
@@ -187,40 +185,14 @@ impl Reconciler {
             let text = "quorum lost: this controller starts stopped managers and replaces missing ones";
             out.push(report(Level::Warn, "recovery", None, text.to_owned()));
         }
-        self.send_recovery_steps(&state, &spec, &inventory, managers, now, out);
-        Ok(())
-    }
-
-    /// Returns the managers whose machine the running recovery created, and that do not run with their volume yet.
-    fn unfinished_machines(&self, spec: &Spec, inventory: &Inventory) -> Vec<Address> {
-        let swarm = SwarmView::default();
-        let observed = ObservedState::new(spec, inventory, &swarm);
-        let is_unfinished = |address: &&Address| {
-            let member = observed.member(address);
-            member.live().next().is_some() && !member.assess(Role::Plain, true).may_run()
-        };
-        let created = self.quorum_loss.created.keys().filter(|_| self.role == ControllerRole::Recovering);
-        created.filter(is_unfinished).cloned().collect()
-    }
-
-    /// Sends the next request for each of `managers`.
-    fn send_recovery_steps(
-        &mut self,
-        state: &ClusterState,
-        spec: &Spec,
-        inventory: &Inventory,
-        managers: &[Address],
-        now: Now,
-        out: &mut Vec<Effect>,
-    ) {
         let (mut steps, mut blocked) = (Vec::new(), Vec::new());
         let swarm = SwarmView::default();
-        let observed = ObservedState::new(spec, inventory, &swarm);
+        let observed = ObservedState::new(&spec, &inventory, &swarm);
         for address in managers {
-            if self.has_left(state, address) {
+            if self.has_left(&state, address) {
                 continue;
             }
-            match self.recovery_step(state, spec, &observed, inventory, address, now) {
+            match self.recovery_step(&state, &spec, &observed, &inventory, address, now) {
                 Ok(None) => {}
                 Ok(Some((action, why))) => steps.push(Step { address: address.clone(), action, why }),
                 Err(reason) => blocked.push(BlockedCondition { address: Some(address.clone()), reason }),
@@ -229,12 +201,13 @@ impl Reconciler {
         self.report_conditions(blocked, out);
         if steps.is_empty() {
             self.lease_guard = LeaseGuard::closed();
-            return;
+            return Ok(());
         }
         let not_after_boot_ms = now.boot_ms.saturating_add(self.policy.lease_ms);
         self.lease_guard = LeaseGuard::recovery(not_after_boot_ms);
         self.last.plan.steps.clone_from(&steps);
         self.send(steps, Authority::Recovery, not_after_boot_ms, now, out);
+        Ok(())
     }
 
     /// Returns the next request for one manager: start it, attach its volume, or create it again. Only managers with a formed volume are
@@ -374,7 +347,9 @@ impl Reconciler {
             let is_formed = inventory.volume_of(address).is_some_and(|volume| volume.formed);
             // A member that joins as a new node has no vote before its machine runs.
             let rejoins = state.approvals.contains(&Approval::Rejoin(address.clone())) && !may_run(address);
-            let leaves = state.operations.get(address).is_some_and(|operation| operation.kind == OperationKind::Remove);
+            // A manager that the revision removes is also demoted under an earlier operation of another kind.
+            let is_removed = self.specs.get(&state.revision).is_some_and(|spec| !spec.members.contains_key(address));
+            let leaves = state.operations.get(address).is_some_and(|it| is_removed || it.kind == OperationKind::Remove);
             (is_formed || address == me) && !rejoins && !self.has_left(state, address) && (leavers_vote || !leaves)
         };
         let (voters, others): (Vec<_>, Vec<_>) = group.members.iter().partition(|address| votes(address));

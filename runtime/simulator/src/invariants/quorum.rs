@@ -129,7 +129,7 @@ pub(super) fn i2(moment: &CheckInput<'_>) -> Result<(), String> {
         }
     }
     for (other, disruption) in &history.disruptions {
-        // A demotion that has no effect yet does not delay the repair of a manager that is down.
+        // Docker delays a demotion while the quorum needs the vote, so the repair of a manager that is down cannot wait for it.
         let still_votes = disruption.what == "demoted" && !disruption.was_down;
         if *other == address || (is_down && (what == "demoted" || still_votes)) {
             continue;
