@@ -195,7 +195,7 @@ impl Apply {
             if operator.backend.only_reachable_member().is_none() {
                 operator.backend.set_first_revision(&member, revision).await?;
             }
-            self.replicate(&operator, member, &revision.spec, listener).await
+            self.run_one_controller(&operator, member, &revision.spec, listener).await
         })
     }
 
@@ -234,14 +234,14 @@ impl Apply {
             let spec = Revision::of(&graph)?.spec;
             let join_service = backend.join_service(&machine, &graph, events(self.format))?;
             let join_service = tokio::spawn(join_service.run());
-            let ended = self.replicate(&Operator::new(Arc::new(backend)), member, &spec, listener).await;
+            let ended = self.run_one_controller(&Operator::new(Arc::new(backend)), member, &spec, listener).await;
             join_service.abort();
             ended
         })
     }
 
     /// Runs the controller of `member` until it is stopped or the cluster is destroyed.
-    async fn replicate(
+    async fn run_one_controller(
         &self,
         operator: &Operator,
         member: Address,
@@ -287,22 +287,22 @@ impl Apply {
         let graph = &compiled.graph;
         block_on(async {
             if let Some(operator) = self.cluster_args.of_graph(graph)?
-                && operator.backend.sees_no_swarm()
+                && operator.backend.is_provider_api_only()
                 && operator.is_formed().await?
                 && !operator.is_destroyed(&revision.spec).await
             {
                 // An earlier `apply` was interrupted after it started the cluster. The managers continue.
                 let shown = ProgressLine::new();
                 if self.yes {
-                    renew_rights(&operator, revision, &shown).await;
+                    update_iam_policy(&operator, revision, &shown).await;
                 }
-                return self.follow_account(&operator, revision, &shown, begun, console).await;
+                return self.wait_through_provider(&operator, revision, &shown, begun, console).await;
             }
             let planned = match self.cluster_args.of_graph(graph)? {
                 Some(operator) => operator.plan_apply(revision).await?,
                 None => DryRun::of_nothing(revision),
             };
-            compiled.must_be_over_the_same(&planned)?;
+            compiled.check_base_revision(&planned)?;
             if matches!(self.format, Format::Human) {
                 plan::write(&planned, &compiled.parameters, console)?;
                 console.flush()?;
@@ -328,7 +328,7 @@ impl Apply {
             members.retain(|member| operator.backend.hosts(member));
             let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Wait)?;
             let _serving = serve(listener, &operator, &revision.spec, &members)?;
-            if operator.backend.sees_no_swarm() {
+            if operator.backend.is_provider_api_only() {
                 let begins = async { Ok(begin(&operator, revision, planned.restarts, self.timeout, &shown).await?) };
                 let result: Result<_, Failure> = tokio::select! {
                     result = begins => result,
@@ -338,7 +338,7 @@ impl Apply {
                     shown.finish();
                     return Err(failure);
                 }
-                return self.follow_account(&operator, revision, &shown, begun, console).await;
+                return self.wait_through_provider(&operator, revision, &shown, begun, console).await;
             }
             let work = pin!(async {
                 begin(&operator, revision, planned.restarts, self.timeout, &shown).await?;
@@ -346,7 +346,7 @@ impl Apply {
                 self.cluster_args.share_key(&operator).await?;
                 operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
                 if changes || self.yes {
-                    renew_rights(&operator, revision, &shown).await;
+                    update_iam_policy(&operator, revision, &shown).await;
                 }
                 if cluster_state.value.revision != revision.spec.revision {
                     // The plan was shown for this base. The commit fails if another revision was committed since.
@@ -471,7 +471,7 @@ impl Apply {
     }
 
     /// Waits for a cluster that this machine sees only through the provider's account. The managers create the other machines.
-    async fn follow_account(
+    async fn wait_through_provider(
         &self,
         operator: &Operator,
         revision: &Revision,
@@ -491,7 +491,7 @@ impl Apply {
             console.flush()?;
             return Ok(Exit::Fine);
         }
-        let follows = async { Ok(operator.follow_account(revision, self.timeout, shown).await?) };
+        let follows = async { Ok(operator.wait_through_provider(revision, self.timeout, shown).await?) };
         let result: Result<_, Failure> = tokio::select! {
             result = follows => result,
             () = interrupt::received() => Err(interrupt::failure()),
@@ -641,8 +641,8 @@ async fn begin(
     Ok(())
 }
 
-async fn renew_rights(operator: &Operator, revision: &Revision, shown: &ProgressLine) {
-    if let Some(line) = commit::renew_rights(operator, &revision.spec).await {
+async fn update_iam_policy(operator: &Operator, revision: &Revision, shown: &ProgressLine) {
+    if let Some(line) = commit::update_iam_policy(operator, &revision.spec).await {
         shown.step(&line);
     }
 }

@@ -52,7 +52,7 @@ impl Commit {
         let revision = Revision::of(graph)?;
         let operator = self.cluster_args.existing(graph)?;
         let planned = block_on(async { Ok(operator.dry_run(&revision).await?) })?;
-        compiled.must_be_over_the_same(&planned)?;
+        compiled.check_base_revision(&planned)?;
         plan::write(&planned, &compiled.parameters, console)?;
         compiled.warn(console);
         let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
@@ -93,7 +93,7 @@ impl Commit {
 
 /// Updates the managers' permissions and prints the result on standard error.
 pub(crate) fn update_permissions(operator: &Operator, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
-    if let Some(line) = block_on(async { Ok(renew_rights(operator, spec).await) })? {
+    if let Some(line) = block_on(async { Ok(update_iam_policy(operator, spec).await) })? {
         let _ = writeln!(console.err(), "{line}");
     }
     Ok(())
@@ -101,8 +101,8 @@ pub(crate) fn update_permissions(operator: &Operator, spec: &Spec, console: &mut
 
 /// Adds missing permissions to the managers' role. Returns a line for the user, or none if there is nothing to report. An error is
 /// only a warning: the managers continue and report each denied request.
-pub(crate) async fn renew_rights(operator: &Operator, spec: &Spec) -> Option<String> {
-    match operator.renew_rights(spec).await {
+pub(crate) async fn update_iam_policy(operator: &Operator, spec: &Spec) -> Option<String> {
+    match operator.update_iam_policy(spec).await {
         Ok(whose) => whose.map(|whose| format!("{whose} has all permissions that the managers need")),
         Err(error) => Some(format!(
             "warning: the managers may lack permissions: {}; `kitc iam FILE --of administrator` prints the policy to update them",

@@ -124,7 +124,7 @@ impl CompiledForCluster {
     }
 
     /// Fails if the plan has another base than the revision that values were kept from: they would undo the changes in between.
-    pub(crate) fn must_be_over_the_same(&self, planned: &DryRun) -> Result<(), Failure> {
+    pub(crate) fn check_base_revision(&self, planned: &DryRun) -> Result<(), Failure> {
         let Some(base) = planned.base.as_ref().filter(|base| self.kept_from.as_ref() != Some(base)) else {
             return Ok(());
         };
@@ -133,7 +133,11 @@ impl CompiledForCluster {
     }
 
     /// Fails if `--unset` names a parameter that neither the file nor the committed revision has.
-    pub(crate) fn must_know(&self, unset: &[String], committed: Option<&Committed>) -> Result<(), Failure> {
+    pub(crate) fn check_unset_parameters(
+        &self,
+        unset: &[String],
+        committed: Option<&Committed>,
+    ) -> Result<(), Failure> {
         let kept = committed.and_then(|committed| committed.graph.parameters());
         let known = |name: &String| {
             self.parameters.iter().any(|one| one.name == *name) || kept.is_some_and(|kept| kept.contains_key(name))

@@ -75,16 +75,16 @@ impl Input {
 
     /// Compiles the file. Prints all diagnostics.
     pub(crate) fn graph(&self, console: &mut Console) -> Result<Graph, Failure> {
-        let mut asker = DataSourceResolver::new(&self.file, &cluster::default_state_directory());
-        Ok(self.built(&mut asker, console)?.graph)
+        let mut resolver = DataSourceResolver::new(&self.file, &cluster::default_state_directory());
+        Ok(self.built(&mut resolver, console)?.graph)
     }
 
     /// Compiles the file without a network. Also returns the source of each data source's answer; those that need a network get
     /// placeholders.
     pub(crate) fn offline_graph(&self, console: &mut Console) -> Result<(Graph, BTreeMap<String, Asked>), Failure> {
-        let mut asker = DataSourceResolver::new(&self.file, &cluster::default_state_directory()).offline();
-        let graph = self.built(&mut asker, console)?.graph;
-        let asked = asker.into_origins();
+        let mut resolver = DataSourceResolver::new(&self.file, &cluster::default_state_directory()).offline();
+        let graph = self.built(&mut resolver, console)?.graph;
+        let asked = resolver.into_origins();
         let open = asked.iter().filter(|(_, asked)| asked.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
         let open: Vec<String> = open.collect();
         if !open.is_empty() {
@@ -100,16 +100,16 @@ impl Input {
     /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and those that the template can ask for.
     #[cfg(feature = "aws")]
     pub(crate) fn stack(&self, console: &mut Console) -> Result<(Graph, Vec<kit_aws::StackParameter>), Failure> {
-        let asker = || DataSourceResolver::new(&self.file, &cluster::default_state_directory());
-        let Built { graph, parameters, .. } = self.built(&mut asker(), console)?;
+        let resolver = || DataSourceResolver::new(&self.file, &cluster::default_state_directory());
+        let Built { graph, parameters, .. } = self.built(&mut resolver(), console)?;
         let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
         let schema: serde_json::Value = schema.unwrap_or_default();
         let (mut asked, mut recorded) = (Vec::new(), kit_graph::Properties::new());
         for ParameterValue { name, value, given } in parameters {
             let compile = |text: &str| {
                 let other = Input::new(self.file.clone(), self.given.clone().with(&name, text));
-                let mut asker = asker().offline().keeping(String::new(), graph.lookups.clone());
-                Some(other.compile(&mut Findings::default(), &mut asker)?.graph)
+                let mut resolver = resolver().offline().keeping(String::new(), graph.lookups.clone());
+                Some(other.compile(&mut Findings::default(), &mut resolver)?.graph)
             };
             let parameter =
                 kit_aws::StackParameter::of_file(&graph, &name, &value, &schema["properties"][&name], &compile);
@@ -190,12 +190,12 @@ impl Input {
             cluster_args.serve(&provider)?;
         }
         let Some((root, mut inputs)) = self.read(findings) else { return Ok(None) };
-        let mut asker = DataSourceResolver::new(&self.file, cluster_args.clusters());
-        let committed = cluster_args.committed(&identify(root, &inputs, &mut findings.sources, &mut asker))?;
+        let mut resolver = DataSourceResolver::new(&self.file, cluster_args.clusters());
+        let committed = cluster_args.committed(&identify(root, &inputs, &mut findings.sources, &mut resolver))?;
         let mut kept = BTreeMap::new();
         if let Some(committed) = &committed {
             if !keep.refresh {
-                asker = asker.keeping(committed.label(), committed.graph.lookups.clone());
+                resolver = resolver.keeping(committed.label(), committed.graph.lookups.clone());
             }
             let parameters = committed.graph.parameters().filter(|_| !self.given.replaces_all());
             for (name, value) in parameters.into_iter().flatten().filter(|(name, _)| !keep.unset.contains(name)) {
@@ -203,7 +203,7 @@ impl Input {
                 kept.extend(text.map(|text| (text, name)));
             }
         }
-        let built = self.compile_with_lookups(root, inputs, findings, &mut asker);
+        let built = self.compile_with_lookups(root, inputs, findings, &mut resolver);
         for found in &mut findings.diagnostics {
             let Some(name) = kept.get(&found.span.source) else { continue };
             found.help = Some(match found.help.take().filter(|_| found.span.start == 0) {
@@ -216,7 +216,7 @@ impl Input {
         let parameters =
             built.parameters.into_iter().map(|one| ParameterSource::new(one, committed.as_ref())).collect();
         let mut compiled = CompiledForCluster::new(built.graph, parameters, committed.as_ref());
-        compiled.must_know(&keep.unset, committed.as_ref())?;
+        compiled.check_unset_parameters(&keep.unset, committed.as_ref())?;
         compiled.graph = cluster_args.with_fingerprints(compiled.graph, &built.secrets, committed.as_ref())?;
         Ok(Some(compiled))
     }
@@ -286,18 +286,18 @@ impl Input {
     }
 
     /// Compiles the file. Prints all diagnostics.
-    fn built(&self, asker: &mut DataSourceResolver, console: &mut Console) -> Result<Built, Failure> {
+    fn built(&self, resolver: &mut DataSourceResolver, console: &mut Console) -> Result<Built, Failure> {
         let mut findings = Findings::default();
-        let built = self.compile(&mut findings, asker);
+        let built = self.compile(&mut findings, resolver);
         if !findings.diagnostics.is_empty() {
             formats::show(&findings, console);
         }
         built.ok_or(Failure::Reported)
     }
 
-    fn compile(&self, findings: &mut Findings, asker: &mut DataSourceResolver) -> Option<Built> {
+    fn compile(&self, findings: &mut Findings, resolver: &mut DataSourceResolver) -> Option<Built> {
         let (root, inputs) = self.read(findings)?;
-        self.compile_with_lookups(root, inputs, findings, asker)
+        self.compile_with_lookups(root, inputs, findings, resolver)
     }
 
     /// Reads the file and its inputs. None if either has errors.
@@ -321,7 +321,7 @@ impl Input {
         root: SourceId,
         mut inputs: Inputs,
         findings: &mut Findings,
-        asker: &mut DataSourceResolver,
+        resolver: &mut DataSourceResolver,
     ) -> Option<Built> {
         // One more than the rounds: the last iteration ends with a graph or an error.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
@@ -330,7 +330,7 @@ impl Input {
                     findings.diagnostics.extend(compiled.warnings);
                     if let Some(path) = self.given.snapshot() {
                         let at = inputs.snapshot_asked_at().map(str::to_owned);
-                        asker.answered_by(compiled.graph.lookups.keys(), &shown(path), at);
+                        resolver.answered_by(compiled.graph.lookups.keys(), &shown(path), at);
                     }
                     let Compiled { graph, bytes, secrets, parameters, .. } = *compiled;
                     return Some(Built { graph, bytes, secrets, parameters, root });
@@ -340,7 +340,7 @@ impl Input {
                     findings.omitted += found.omitted;
                     return None;
                 }
-                Step::Need(asked) => match asker.answer(&asked) {
+                Step::Need(asked) => match resolver.answer(&asked) {
                     Ok(answers) => inputs.answer(answers),
                     Err(unanswered) => {
                         findings.diagnostics.extend(unanswered);
@@ -354,17 +354,17 @@ impl Input {
 }
 
 /// Returns the cluster that a file defines. Settings of the provider may need data sources; without answers only the name is returned.
-fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, asker: &mut DataSourceResolver) -> FileCluster {
+fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, resolver: &mut DataSourceResolver) -> FileCluster {
     let mut inputs = inputs.clone();
     let mut identity = kit_compiler::identify(sources, root, &inputs);
     for _ in 0..MAX_LOOKUP_ROUNDS {
         let Some(answers) = Some(&identity.needed).filter(|needed| !needed.is_empty()) else { break };
-        let Ok(answers) = asker.answer(answers) else { break };
+        let Ok(answers) = resolver.answer(answers) else { break };
         inputs.answer(answers);
         identity = kit_compiler::identify(sources, root, &inputs);
     }
     let has_hosts = identity.provider.as_ref().is_some_and(|provider| kit_runtime::has_hosts(&provider.kind));
-    let graph = has_hosts.then(|| graph_quietly(root, inputs, sources, asker)).flatten();
+    let graph = has_hosts.then(|| graph_quietly(root, inputs, sources, resolver)).flatten();
     FileCluster { name: identity.name, provider: identity.provider, graph }
 }
 
@@ -373,12 +373,12 @@ fn graph_quietly(
     root: SourceId,
     mut inputs: Inputs,
     sources: &mut Sources,
-    asker: &mut DataSourceResolver,
+    resolver: &mut DataSourceResolver,
 ) -> Option<Graph> {
     for _ in 0..=MAX_LOOKUP_ROUNDS {
         match kit_compiler::compile(sources, root, &inputs) {
             Step::Done(compiled) => return Some(compiled.graph),
-            Step::Need(asked) => inputs.answer(asker.answer(&asked).ok()?),
+            Step::Need(asked) => inputs.answer(resolver.answer(&asked).ok()?),
             Step::Failed(_) => break,
         }
     }
@@ -477,8 +477,8 @@ impl Compile {
     }
 
     fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
-        let mut asker = DataSourceResolver::new(&self.input.file, &cluster::default_state_directory());
-        let Built { graph, bytes, root, .. } = self.input.compile(findings, &mut asker)?;
+        let mut resolver = DataSourceResolver::new(&self.input.file, &cluster::default_state_directory());
+        let Built { graph, bytes, root, .. } = self.input.compile(findings, &mut resolver)?;
         let bytes = if self.pretty { graph.to_pretty_string().into_bytes() } else { bytes };
         // The process ends soon; freeing a large graph would only cost time.
         std::mem::forget(graph);

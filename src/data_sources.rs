@@ -205,8 +205,8 @@ fn no_answer(lookup: &Lookup, message: String, help: Option<String>) -> Diagnost
 
 /// Queries a round of data sources for tests. Only the simulated cloud is available, because its answers are reproducible.
 pub(crate) fn answer(lookups: &[Lookup]) -> Answers {
-    let mut asker = DataSourceResolver::new(Path::new(""), Path::new(""));
-    asker.sources.retain(|source| source.name() == "sim");
-    asker.unknown = Unknown::OfATest;
-    asker.answer(lookups)
+    let mut resolver = DataSourceResolver::new(Path::new(""), Path::new(""));
+    resolver.sources.retain(|source| source.name() == "sim");
+    resolver.unknown = Unknown::OfATest;
+    resolver.answer(lookups)
 }

@@ -55,7 +55,7 @@ impl Hosts {
             Err(_) if inventory.machines.iter().any(|it| operator.backend.login(&it.ownership.address).is_some()) => {
                 None
             }
-            Err(why) if !operator.backend.sees_no_swarm() => return Err(why.clone().into()),
+            Err(why) if !operator.backend.is_provider_api_only() => return Err(why.clone().into()),
             _ => None,
         };
         let mut running = Vec::new();

@@ -107,7 +107,7 @@ fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
             if provider.cluster_claim(&spec.cluster).await?.is_none() {
                 provider.claim_cluster(&spec.cluster, uid).await?;
             }
-            provider.ready_claim(spec).await
+            provider.ensure_manager_role(spec).await
         };
         made.await.map_err(|error| refused(error.to_string()))
     })?;

@@ -52,7 +52,7 @@ impl Plan {
             Some(operator) => block_on(async { Ok(operator.plan_apply(&revision).await?) })?,
             None => DryRun::of_nothing(&revision),
         };
-        compiled.must_be_over_the_same(&plan)?;
+        compiled.check_base_revision(&plan)?;
         let new_answers = match plan.base {
             Some(_) => self.input.new_answers(&self.cluster_args, &self.keep, &compiled),
             None => Vec::new(),

@@ -70,7 +70,7 @@ impl Recover {
         }
         writeln!(console.out(), "{name} has a leader again; its controllers repair the other nodes")?;
         if let Recovered::StartedAgain(lost) = &recovered {
-            if operator.backend.sees_no_swarm() {
+            if operator.backend.is_provider_api_only() {
                 let named: Vec<String> = lost.iter().map(|member| format!("--rejoin {member}")).collect();
                 writeln!(
                     console.out(),

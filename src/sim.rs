@@ -113,11 +113,11 @@ impl Sim {
 }
 
 impl TargetArgs {
-    fn inject(&self, done: &str, inject: fn(Address) -> CloudFault, console: &mut Console) -> Result<Exit, Failure> {
+    fn inject(&self, done: &str, fault: fn(Address) -> CloudFault, console: &mut Console) -> Result<Exit, Failure> {
         let backend = self.cluster_args.simulated()?;
         check_targets_exist(&backend, &self.addresses, false)?;
         for text in &self.addresses {
-            let address = backend.inject(text, inject)?;
+            let address = backend.inject(text, fault)?;
             writeln!(console.out(), "{}: {done}", printable(address.as_str()))?;
         }
         Ok(Exit::Fine)
@@ -126,13 +126,13 @@ impl TargetArgs {
     fn strange(
         &self,
         done: &str,
-        inject: fn(std::net::IpAddr) -> CloudFault,
+        fault: fn(std::net::IpAddr) -> CloudFault,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let backend = self.cluster_args.simulated()?;
         check_targets_exist(&backend, &self.addresses, true)?;
         for text in &self.addresses {
-            let ip = backend.inject_at_ip(text, inject)?;
+            let ip = backend.inject_at_ip(text, fault)?;
             writeln!(console.out(), "{ip}: {done}")?;
         }
         Ok(Exit::Fine)

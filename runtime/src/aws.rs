@@ -115,7 +115,7 @@ impl ClusterBackend for AwsBackend {
     async fn set_first_revision(&self, _seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
         self.provider.set_first_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
         // The controller of the first manager creates the other machines, and needs the role for that.
-        let ready = self.provider.ready_claim(&revision.spec).await;
+        let ready = self.provider.ensure_manager_role(&revision.spec).await;
         ready.map_err(|error| {
             OperatorError::new(codes::PROVIDER_SILENT, format!("cannot set up the managers' IAM role: {error}"))
         })
@@ -134,7 +134,7 @@ impl ClusterBackend for AwsBackend {
         Duration::from_secs(2)
     }
 
-    fn sees_no_swarm(&self) -> bool {
+    fn is_provider_api_only(&self) -> bool {
         true
     }
 

@@ -66,7 +66,7 @@ pub trait ClusterBackend: Send + Sync {
 
     /// Returns true if only the provider can be reached from here. This is enough to create and watch a cluster; changes go
     /// through a manager.
-    fn sees_no_swarm(&self) -> bool {
+    fn is_provider_api_only(&self) -> bool {
         false
     }
 

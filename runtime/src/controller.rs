@@ -265,7 +265,7 @@ impl RunningEffects {
                 let begun = executor.now();
                 (
                     self.tasks.spawn(async move { executor.observe(id, full).await }),
-                    Event::Observed(id, Box::new(Executor::saw_nothing(begun, full, &died()))),
+                    Event::Observed(id, Box::new(Executor::failed_observation(begun, full, &died()))),
                 )
             }
             Effect::LoadRevision { id, revision } => {
@@ -443,7 +443,7 @@ impl Executor {
     }
 
     /// Returns an observation in which every source failed.
-    pub(crate) fn saw_nothing(begun: Now, full: bool, why: &str) -> Observation {
+    pub(crate) fn failed_observation(begun: Now, full: bool, why: &str) -> Observation {
         Observation {
             begun,
             leadership: Leadership::Unknown(why.to_owned()),
@@ -467,7 +467,7 @@ impl Executor {
         let time_limit = self.time_limit();
         let leadership = timeout(time_limit, self.context.detector.observe())
             .await
-            .unwrap_or_else(|_| Leadership::Unknown(too_long("Docker", time_limit)));
+            .unwrap_or_else(|_| Leadership::Unknown(timeout_message("Docker", time_limit)));
         // Without a leader, the Swarm answers no request, and waiting for it would delay the next observation.
         let leaderless = match &leadership {
             Leadership::NoLeader(why) | Leadership::Unknown(why) => Some(why.clone()),
@@ -477,7 +477,7 @@ impl Executor {
             Some(why) => Err(StoreError::Unavailable(why.clone())),
             None => timeout(time_limit, self.context.store.cluster_state())
                 .await
-                .unwrap_or_else(|_| Err(StoreError::Unavailable(too_long("the Swarm", time_limit)))),
+                .unwrap_or_else(|_| Err(StoreError::Unavailable(timeout_message("the Swarm", time_limit)))),
         };
         let state_unreadable = match &read {
             Err(StoreError::TooNew { format }) => Some(StateError::TooNew { format: *format }),
@@ -535,7 +535,7 @@ impl Executor {
         let time_limit = self.time_limit();
         match timeout(time_limit, self.context.provider.cluster_claim(&self.context.cluster)).await {
             Ok(answer) => answer.map_err(|error| error.to_string()),
-            Err(_) => Err(too_long("the provider", time_limit)),
+            Err(_) => Err(timeout_message("the provider", time_limit)),
         }
     }
 
@@ -545,7 +545,7 @@ impl Executor {
         match timeout(time_limit, self.context.provider.list(uid, &ips)).await {
             Ok(Ok(inventory)) => Ok(Arc::new(inventory)),
             Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err(too_long("the provider", time_limit)),
+            Err(_) => Err(timeout_message("the provider", time_limit)),
         }
     }
 
@@ -553,7 +553,7 @@ impl Executor {
         let time_limit = self.time_limit();
         timeout(time_limit, self.context.swarm.nodes())
             .await
-            .unwrap_or_else(|_| Err(too_long("the Swarm", time_limit)))
+            .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
             .map(Arc::new)
     }
 
@@ -579,7 +579,7 @@ impl Executor {
         let time_limit = self.time_limit();
         let bytes = timeout(time_limit, self.context.store.revision(revision))
             .await
-            .map_err(|_| too_long("the Swarm", time_limit))?
+            .map_err(|_| timeout_message("the Swarm", time_limit))?
             .map_err(|error| error.to_string())?;
         let spec = spec_of(&bytes, revision)?;
         // After an error, it is read again after a restart.
@@ -637,7 +637,9 @@ impl Executor {
 
     async fn committed(&self, write: impl Future<Output = CommitResult>) -> CommitResult {
         let time_limit = self.time_limit();
-        timeout(time_limit, write).await.unwrap_or_else(|_| CommitResult::Unknown(too_long("the Swarm", time_limit)))
+        timeout(time_limit, write)
+            .await
+            .unwrap_or_else(|_| CommitResult::Unknown(timeout_message("the Swarm", time_limit)))
     }
 
     /// Sends a request once. The provider asks the lease guard right before that.
@@ -673,7 +675,9 @@ impl Executor {
                     self.context.provider.send(&uid, &call, &admission).await
                 }
             };
-            timeout(time_limit, sent).await.unwrap_or_else(|_| Outcome::Unknown(too_long("the provider", time_limit)))
+            timeout(time_limit, sent)
+                .await
+                .unwrap_or_else(|_| Outcome::Unknown(timeout_message("the provider", time_limit)))
         };
         let outcome = logged(&call, send).await;
         pass(Point::CallAnswered, call.action.verb());
@@ -687,9 +691,9 @@ impl Executor {
             return Ok(None);
         };
         let time_limit = self.time_limit();
-        let entry = timeout(time_limit, self.context.swarm.entry(&request.boot))
+        let entry = timeout(time_limit, self.context.swarm.join_credentials(&request.boot))
             .await
-            .unwrap_or_else(|_| Err(too_long("the Swarm", time_limit)))
+            .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
             .map_err(|why| format!("cannot create its join ticket: {why}"))?;
         pass(Point::TicketCreated, call.action.verb());
         Ok(entry.map(|entry| {
@@ -705,7 +709,7 @@ impl Executor {
         let time_limit = self.time_limit();
         let stopped = timeout(time_limit, self.context.swarm.stop_local_engine())
             .await
-            .unwrap_or_else(|_| Err(too_long("Docker", time_limit)));
+            .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
         pass(Point::EngineStopped, "");
         Event::EngineStopped(id, stopped)
     }
@@ -716,7 +720,7 @@ impl Executor {
         let time_limit = self.time_limit();
         let started = timeout(time_limit, self.context.swarm.start_local_engine())
             .await
-            .unwrap_or_else(|_| Err(too_long("Docker", time_limit)));
+            .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
         pass(Point::EngineStarted, "");
         Event::EngineStarted(id, started)
     }
@@ -731,7 +735,7 @@ pub(crate) fn spec_of(bytes: &[u8], revision: &RevisionId) -> Result<Spec, Strin
     Spec::from_graph(&graph).map_err(|error| error.to_string())
 }
 
-fn too_long(who: &str, time_limit: Duration) -> String {
+fn timeout_message(who: &str, time_limit: Duration) -> String {
     format!("{who} did not answer within {} s", time_limit.as_secs())
 }
 

@@ -278,10 +278,10 @@ impl SimulatedBackend {
             .ok_or_else(|| OperatorError::new(codes::SIM_REFUSED, "the simulated Swarm has no leader"))
     }
 
-    fn inflict(&self, inject: &CloudFault) -> Result<(), OperatorError> {
+    fn inflict(&self, fault: &CloudFault) -> Result<(), OperatorError> {
         let done = self.file.with(|cloud| {
             let now_ms = cloud.now_ms();
-            cloud.inject(inject, now_ms)
+            cloud.inject(fault, now_ms)
         });
         done.map_err(|error| unusable(&error))?.map_err(|error| {
             OperatorError::new(codes::SIM_REFUSED, error.to_string())
@@ -293,9 +293,9 @@ impl SimulatedBackend {
     ///
     /// # Errors
     /// If the machine does not exist, or its state does not allow this fault.
-    pub fn inject(&self, text: &str, inject: impl FnOnce(Address) -> CloudFault) -> Result<Address, OperatorError> {
+    pub fn inject(&self, text: &str, fault: impl FnOnce(Address) -> CloudFault) -> Result<Address, OperatorError> {
         let address = self.meant(text)?;
-        self.inflict(&inject(address.clone()))?;
+        self.inflict(&fault(address.clone()))?;
         Ok(address)
     }
 
@@ -303,7 +303,7 @@ impl SimulatedBackend {
     ///
     /// # Errors
     /// If it has no IP address, or the address does not allow this fault.
-    pub fn inject_at_ip(&self, text: &str, inject: impl FnOnce(IpAddr) -> CloudFault) -> Result<IpAddr, OperatorError> {
+    pub fn inject_at_ip(&self, text: &str, fault: impl FnOnce(IpAddr) -> CloudFault) -> Result<IpAddr, OperatorError> {
         let ip = match text.parse() {
             Ok(ip) => ip,
             Err(_) => {
@@ -320,7 +320,7 @@ impl SimulatedBackend {
                 })?
             }
         };
-        self.inflict(&inject(ip))?;
+        self.inflict(&fault(ip))?;
         Ok(ip)
     }
 

@@ -113,9 +113,9 @@ impl Question {
         clusters: &Path,
         console: &mut Console,
     ) -> Result<(Value, Option<Asked>), Failure> {
-        let mut asker = DataSourceResolver::new(&self.file, clusters);
-        match self.ask(&mut asker) {
-            Some(value) => Ok((value, asker.into_origins().into_values().next_back())),
+        let mut resolver = DataSourceResolver::new(&self.file, clusters);
+        match self.ask(&mut resolver) {
+            Some(value) => Ok((value, resolver.into_origins().into_values().next_back())),
             None => {
                 formats::show(&self.findings, console);
                 Err(Failure::Reported)
@@ -156,7 +156,7 @@ impl Question {
         })
     }
 
-    fn ask(&mut self, asker: &mut DataSourceResolver) -> Option<Value> {
+    fn ask(&mut self, resolver: &mut DataSourceResolver) -> Option<Value> {
         // One more than the rounds: the last iteration ends with a value or an error.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
             match evaluate(&mut self.findings.sources, self.root, &self.inputs, NAME) {
@@ -175,7 +175,7 @@ impl Question {
                         self.add(found);
                         return None;
                     }
-                    match asker.answer(&lookups) {
+                    match resolver.answer(&lookups) {
                         Ok(answers) => self.inputs.answer(answers),
                         Err(unanswered) => {
                             unanswered.into_iter().for_each(|found| self.add(found));

@@ -665,7 +665,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// The IP that is set in a member. It is evaluated separately, because the machine can use it.
-    fn written_ip(&mut self, def: DefRef, index: u32) -> Option<Value> {
+    fn declared_ip(&mut self, def: DefRef, index: u32) -> Option<Value> {
         if let Some(ip) = self.state(def).ips.get(&index) {
             return Some(ip.clone());
         }
@@ -730,7 +730,7 @@ impl<'a> Evaluator<'a> {
             given.clear();
             given.resize(schema.fields.len(), Value::new(Data::Missing, origin));
         }
-        let error = self.member_own(def, kind, (index, entry), &mut given).err();
+        let error = self.member_overrides(def, kind, (index, entry), &mut given).err();
         let mut member = MemberValue {
             ip: Value::new(Data::None, origin),
             volume: Value::new(Data::None, origin),
@@ -767,7 +767,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Evaluates the fields that a member sets. Those that are the same in each iteration of a `for` are evaluated once.
-    fn member_own(
+    fn member_overrides(
         &mut self,
         def: DefRef,
         kind: DefRef,
@@ -848,7 +848,7 @@ impl<'a> Evaluator<'a> {
             }
             (ResourceKind::Member, "ip")
                 if !self.is_done(def, resource.index)
-                    && let Some(ip) = self.written_ip(def, resource.index) =>
+                    && let Some(ip) = self.declared_ip(def, resource.index) =>
             {
                 ip
             }
@@ -1125,8 +1125,8 @@ impl<'a> Evaluator<'a> {
         for index in 0..count {
             let index = u32::try_from(index).unwrap_or(u32::MAX);
             let Some(member) = self.member_value(def, index) else { continue };
-            self.pinned_known(def, index, own::IP, &member.ip);
-            self.pinned_known(def, index, own::VOLUME, &member.volume);
+            self.check_identity_is_known(def, index, own::IP, &member.ip);
+            self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
             let outer = std::mem::replace(&mut self.base, bottom);
             let mut changed = pinned;
             self.is_quiet = is_quiet || member.overrides.iter().any(|(_, value)| value.has_runtime_value());
@@ -1187,7 +1187,7 @@ impl<'a> Evaluator<'a> {
     }
 
     /// Reports an IP or a volume of a member that depends on a data source.
-    fn pinned_known(&mut self, def: DefRef, index: u32, field: Name, value: &Value) {
+    fn check_identity_is_known(&mut self, def: DefRef, index: u32, field: Name, value: &Value) {
         if !matches!(value.data, Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_)) {
             return;
         }

@@ -102,7 +102,7 @@ pub trait Provider: Send + Sync {
 
     /// Adds missing permissions of the managers for this version and for the machines of `spec`. Only operators call it. Returns the changed
     /// role, if any.
-    async fn renew_rights(&self, _spec: &Spec) -> Result<Option<String>, ProviderError> {
+    async fn update_iam_policy(&self, _spec: &Spec) -> Result<Option<String>, ProviderError> {
         Ok(None)
     }
 
@@ -158,7 +158,7 @@ pub trait SwarmControl: Send + Sync {
 
     /// Returns the join ticket and the pinned managers for a boot document. It is the same until the CA of the Swarm changes. `None` for
     /// machines that do not join.
-    async fn entry(&self, _boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
+    async fn join_credentials(&self, _boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
         Ok(None)
     }
 }

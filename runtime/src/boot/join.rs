@@ -130,7 +130,7 @@ impl JoinAttempts {
 
 impl JoinAttempts {
     /// Reports a boot error to the leader. Returns true if a manager accepted the report.
-    pub(super) async fn emit(&self, found: &BootReport) -> bool {
+    pub(super) async fn send_report(&self, found: &BootReport) -> bool {
         // Managers may have changed since the machine was created. A removed one gets no secret, and its answer is not used.
         let pin = SwarmPin { managers: Vec::new(), ..self.pin.clone() };
         matches!(self.report(found.clone(), &pin).await, Some(Answer::Stored))
@@ -384,11 +384,11 @@ pub(super) mod tests {
         let managers =
             Managers::with_answers(vec![elsewhere(Some(ip(4))), None, Some(Answer::Stored), Some(Answer::Stored)])
                 .await;
-        assert!(managers.entering().emit(&found).await);
+        assert!(managers.entering().send_report(&found).await);
         assert_eq!(managers.asked(), [1, 4]);
         drop(managers);
         let managers = Managers::with_answers(vec![elsewhere(None), None, refused("wrong-ticket", false)]).await;
-        assert!(!managers.entering().emit(&found).await);
+        assert!(!managers.entering().send_report(&found).await);
         assert_eq!(managers.asked(), [1, 3]);
         drop(managers);
 

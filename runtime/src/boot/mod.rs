@@ -243,7 +243,7 @@ impl Machine<'_> {
         } else if let Err(error) = self.start_engine().await {
             // Docker reads its Swarm state at each start, and fails if that is damaged. Only a person can decide to give it up.
             if let SwarmEntry::As(_) = entry {
-                self.emit(BootReport::DockerFails(error.message.clone())).await;
+                self.send_report(BootReport::DockerFails(error.message.clone())).await;
             }
             return Err(error);
         }
@@ -338,7 +338,7 @@ impl Machine<'_> {
                 Err(error) => {
                     // Only a wrong volume is reported. A missing one may still be attached.
                     if error.code == codes::WRONG_VOLUME {
-                        self.emit(BootReport::Refused(error.message.clone())).await;
+                        self.send_report(BootReport::Refused(error.message.clone())).await;
                     }
                     return Err(self.without_engine(*runs, error).await);
                 }
@@ -365,7 +365,7 @@ impl Machine<'_> {
                 OperatorError::new(codes::STATE_UNREADABLE, "the state of a removed node is still on the volume")
             }
             BootStep::StayOff(reason) => {
-                self.emit(BootReport::NewNode(reason)).await;
+                self.send_report(BootReport::NewNode(reason)).await;
                 OperatorError::new(codes::ENGINE_STAYS_OFF, format!("Docker is not started: {reason}")).with_help(
                     format!(
                         "to let it join as a new node with the other data on its volume, run `kitc resume --rejoin {}` on another manager; if \
@@ -377,7 +377,7 @@ impl Machine<'_> {
             BootStep::Refuse(refusal) => {
                 let error = self.refused(&refusal);
                 if error.code == codes::WRONG_VOLUME {
-                    self.emit(BootReport::Refused(error.message.clone())).await;
+                    self.send_report(BootReport::Refused(error.message.clone())).await;
                 }
                 error
             }
@@ -386,10 +386,10 @@ impl Machine<'_> {
     }
 
     /// Reports to the managers why Docker is not started. A machine without a join ticket cannot prove its identity, and reports nothing.
-    async fn emit(&self, found: BootReport) {
+    async fn send_report(&self, found: BootReport) {
         let entering = JoinAttempts::of(&self.document, &self.paths.document);
         let told = match &entering {
-            Ok(Some(entering)) => timeout(REPORT_TIMEOUT, entering.emit(&found)).await.unwrap_or(false),
+            Ok(Some(entering)) => timeout(REPORT_TIMEOUT, entering.send_report(&found)).await.unwrap_or(false),
             Ok(None) | Err(_) => false,
         };
         if told {
@@ -506,7 +506,7 @@ impl Machine<'_> {
                 && begun.elapsed() > RETURN_TIMEOUT / 2
                 && reported.is_none_or(|at: Instant| at.elapsed() > REPORT_EVERY)
             {
-                self.emit(BootReport::DockerFails(why.clone())).await;
+                self.send_report(BootReport::DockerFails(why.clone())).await;
                 reported = Some(Instant::now());
             }
             let said = match part {

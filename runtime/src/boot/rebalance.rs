@@ -51,7 +51,7 @@ pub async fn report_rebalance(paths: &BootPaths) -> Result<Infallible, OperatorE
     #[cfg(not(feature = "aws"))]
     std::future::pending::<()>().await;
     loop {
-        let is_accepted = managers.emit(&BootReport::Rebalance(document.generation)).await;
+        let is_accepted = managers.send_report(&BootReport::Rebalance(document.generation)).await;
         sleep(if is_accepted { REPORT_EVERY } else { CHECK_EVERY }).await;
     }
 }

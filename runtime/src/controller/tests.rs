@@ -120,7 +120,7 @@ impl SwarmControl for World {
         Ok(())
     }
 
-    async fn entry(&self, _: &BootDocument) -> Result<Option<JoinCredentials>, String> {
+    async fn join_credentials(&self, _: &BootDocument) -> Result<Option<JoinCredentials>, String> {
         self.entry.clone().map(Some).ok_or_else(|| "no quorum".to_owned())
     }
 }

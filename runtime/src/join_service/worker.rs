@@ -97,7 +97,7 @@ impl JoinWorker {
     }
 
     /// Runs until the queue is closed.
-    pub(crate) async fn work(mut self, mut join_request: mpsc::Receiver<QueuedRequest>) {
+    pub(crate) async fn work(mut self, mut queue: mpsc::Receiver<QueuedRequest>) {
         let mut tokens_at = Instant::now() + TOKENS_EVERY;
         let mut trouble = None;
         loop {
@@ -112,10 +112,10 @@ impl JoinWorker {
                 trouble = failed;
                 tokens_at = Instant::now() + TOKENS_EVERY;
             }
-            match timeout_at(tokens_at, join_request.recv()).await {
+            match timeout_at(tokens_at, queue.recv()).await {
                 Ok(Some(first)) => {
                     let mut waiting = vec![first];
-                    while let Ok(next) = join_request.try_recv() {
+                    while let Ok(next) = queue.try_recv() {
                         waiting.push(next);
                     }
                     self.answer_batch(waiting).await;
@@ -304,12 +304,12 @@ impl JoinWorker {
     /// Decides about join requests, and writes the cluster state before it returns.
     async fn found(&mut self, waiting: &[QueuedRequest]) -> Result<Vec<RequestResult>, String> {
         let key = self.key().await?;
-        let join_request: Vec<JoinRequest> = waiting.iter().map(|queued| join_request_of(queued, &key)).collect();
+        let requests: Vec<JoinRequest> = waiting.iter().map(|queued| join_request_of(queued, &key)).collect();
         for _ in 0..MAX_WRITES {
             let Some(Versioned { version, value: before }) = self.cluster_state().await? else {
                 return Err("the cluster state does not exist yet".to_owned());
             };
-            let (found, after) = self.judged(&before, &join_request).await?;
+            let (found, after) = self.judged(&before, &requests).await?;
             if after == before {
                 return Ok(found);
             }
@@ -332,16 +332,16 @@ impl JoinWorker {
     async fn judged(
         &mut self,
         cluster_state: &ClusterState,
-        join_request: &[JoinRequest],
+        requests: &[JoinRequest],
     ) -> Result<(Vec<RequestResult>, ClusterState), String> {
         // The committed revision has the managers. If it cannot be read, the last known one is used.
         if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
         let mut after = cluster_state.clone();
-        let mut found = Vec::with_capacity(join_request.len());
+        let mut found = Vec::with_capacity(requests.len());
         let mut seen: Option<(Inventory, SwarmView)> = None;
-        for one in join_request {
+        for one in requests {
             let now = self.context.clock.now();
             let intent = match precheck(&after, one, &self.policy, now) {
                 Ok(()) => after.intent(&one.address).map(|intent| intent.revision.clone()),

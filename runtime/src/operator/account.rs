@@ -32,7 +32,7 @@ impl Operator {
     ///
     /// # Errors
     /// If it takes longer than `time_limit`, a machine has another revision, or the managers only know a part of this one.
-    pub async fn follow_account(
+    pub async fn wait_through_provider(
         &self,
         revision: &Revision,
         time_limit: Duration,
@@ -59,9 +59,8 @@ impl Operator {
         }
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
         let inventory = self.list(&cluster_claim.uid, Some(&revision.spec)).await?;
-        let mut call_provider = revision.spec.groups.values().filter(|group| group.count > 0);
-        if call_provider
-            .all(|group| inventory.machines.iter().any(|machine| machine.ownership.address.group() == group.name))
+        let mut groups = revision.spec.groups.values().filter(|group| group.count > 0);
+        if groups.all(|group| inventory.machines.iter().any(|machine| machine.ownership.address.group() == group.name))
         {
             return Ok(());
         }

@@ -151,8 +151,8 @@ impl Operator {
             return Err(step_refused(step, error));
         }
         *waits_for = format!("{}: {}", step.address, step.action.verb());
-        if let Some(describe_failure) = describe_failure(&outcome) {
-            waits_for.push_str(&format!(": {describe_failure}"));
+        if let Some(failure) = describe_failure(&outcome) {
+            waits_for.push_str(&format!(": {failure}"));
             sleep(self.backend.poll_interval()).await;
         }
         Ok(true)
@@ -223,8 +223,8 @@ impl Operator {
         let outcome = logged(&call, send).await;
         pass(Point::OperatorCallAnswered, call.action.verb());
         attempts.answered(&call, &outcome, self.backend.clock_now(), &policy);
-        if let Some(describe_failure) = describe_failure(&outcome) {
-            progress.step(&format!("{}: {}: {describe_failure}", step.address, step.action.verb()));
+        if let Some(failure) = describe_failure(&outcome) {
+            progress.step(&format!("{}: {}: {failure}", step.address, step.action.verb()));
         }
         Some(outcome)
     }
@@ -336,11 +336,11 @@ impl Operator {
     ///
     /// # Errors
     /// If the provider does not answer, or the operator lacks the right.
-    pub async fn renew_rights(&self, spec: &Spec) -> Result<Option<String>, OperatorError> {
+    pub async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, OperatorError> {
         if self.backend.only_reachable_member().is_some() && !self.backend.has_remote_files() {
             return Ok(None);
         }
-        self.call_provider(self.backend.provider().renew_rights(spec)).await
+        self.call_provider(self.backend.provider().update_iam_policy(spec)).await
     }
 
     /// Returns the revision that a rollback restores.

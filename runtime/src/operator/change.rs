@@ -107,7 +107,7 @@ impl Operator {
     /// # Errors
     /// If none answers.
     pub async fn reach_for(&self, spec: Option<&Spec>) -> Result<super::Reached, OperatorError> {
-        let call_provider = match spec {
+        let members = match spec {
             Some(spec) => candidates(Some(spec), None),
             None if self.backend.only_reachable_member().is_some() => Vec::new(),
             None => {
@@ -116,7 +116,7 @@ impl Operator {
                 self.candidates(&cluster_claim.uid, None, Some(&inventory)).await
             }
         };
-        match self.reach(&call_provider).await {
+        match self.reach(&members).await {
             Ok(reached) => Ok(reached),
             // A destroyed cluster has no manager.
             Err(error) => Err(self.if_destroyed(spec).await.unwrap_or(error)),

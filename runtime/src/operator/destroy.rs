@@ -114,7 +114,7 @@ impl Operator {
         let mut attempts = RetryTracker::default();
         // A resource that is still in use is deleted again after a pause.
         let pause = Duration::from_millis(self.backend.policy().backoff_ms);
-        let mut call_provider: BTreeMap<Address, Instant> = BTreeMap::new();
+        let mut requested_at: BTreeMap<Address, Instant> = BTreeMap::new();
         let deadline = Instant::now() + TIME_LIMIT;
         let mut ended = BTreeSet::new();
         loop {
@@ -126,10 +126,10 @@ impl Operator {
                 }
             }
             for address in &left.resources {
-                if call_provider.get(address).is_some_and(|at| at.elapsed() < pause) {
+                if requested_at.get(address).is_some_and(|at| at.elapsed() < pause) {
                     continue;
                 }
-                call_provider.insert(address.clone(), Instant::now());
+                requested_at.insert(address.clone(), Instant::now());
                 progress.step(&format!("{address}: delete"));
                 if let Err(error) =
                     self.call_provider(self.backend.provider().remove_resource(&cluster_claim.uid, address)).await

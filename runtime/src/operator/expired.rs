@@ -56,7 +56,7 @@ impl Operator {
     ///
     /// # Errors
     /// If `recovery` has no manager, another one has a newer state, clocks are wrong, or the Swarm does not start.
-    pub(super) async fn see_to_certificates(
+    pub(super) async fn check_certificates(
         &self,
         spec: &Spec,
         inventory: &Inventory,
@@ -120,8 +120,8 @@ impl Operator {
         member: &Address,
         recovery: &Recovery,
     ) -> Result<ManagerState, String> {
-        let call_provider = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
-        let printed = timeout(self.time_limit(), call_provider).await.map_err(|_| "no answer in time".to_owned())??;
+        let answer = self.run_kitc(spec, member, recovery, &["boot", "--state"]);
+        let printed = timeout(self.time_limit(), answer).await.map_err(|_| "no answer in time".to_owned())??;
         let state: Option<ManagerState> = serde_json::from_slice(&printed).map_err(|error| error.to_string())?;
         state.ok_or_else(|| "its volume has no Swarm state".to_owned())
     }

@@ -61,7 +61,7 @@ impl Operator {
                 .with_help("the controllers repair the other managers; `kitc status` shows the progress"));
         }
         // If no manager can be reached, those that run may have a leader.
-        let blind = self.backend.sees_no_swarm() && recovery.way.is_none();
+        let blind = self.backend.is_provider_api_only() && recovery.way.is_none();
         if let Some(electors) = electors(spec, &inventory).filter(|_| blind) {
             let message = format!("{electors} are running, which is enough to elect a Swarm leader");
             return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_help(
@@ -76,7 +76,7 @@ impl Operator {
         };
         if let Recovered::StartedAgain(lost) = &recovered
             && !lost.is_empty()
-            && !self.backend.sees_no_swarm()
+            && !self.backend.is_provider_api_only()
         {
             // By choosing one manager, the operator approved that the others rejoin as new nodes.
             self.change_state(Some(spec), None, &|cluster_state| Ok(kit_planner::allow_rejoin(cluster_state, lost)))
@@ -112,7 +112,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let blind = self.backend.sees_no_swarm() && recovery.way.is_none();
+        let blind = self.backend.is_provider_api_only() && recovery.way.is_none();
         let mut attempts = RetryTracker::default();
         let deadline = Instant::now() + TIME_LIMIT;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
@@ -140,9 +140,9 @@ impl Operator {
                     }
                     if electors.is_some() && matches!(electing, ElectionAbility::Unknown(_)) {
                         let since = *running_since.get_or_insert_with(Instant::now);
-                        electing = self.see_to_certificates(spec, &inventory, since, recovery, progress).await?;
+                        electing = self.check_certificates(spec, &inventory, since, recovery, progress).await?;
                     }
-                    if self.backend.sees_no_swarm() {
+                    if self.backend.is_provider_api_only() {
                         match electing {
                             ElectionAbility::Unknown(_) => {}
                             ElectionAbility::Able => return Ok(Recovered::Runs),

@@ -53,8 +53,8 @@ impl Operator {
         for member in members {
             let directory = brought.of(member);
             for name in names {
-                let call_provider = timeout(self.time_limit(), self.backend.remote_file(member, name)).await;
-                match call_provider.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
+                let answer = timeout(self.time_limit(), self.backend.remote_file(member, name)).await;
+                match answer.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
                     // A file that cannot be written is not shown.
                     Ok(Some(bytes)) => {
                         let _ = fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join(name), bytes));

@@ -267,7 +267,7 @@ impl Operator {
             leader: view.leader.clone(),
             quorum: view.swarm.as_ref().ok().and_then(|swarm| Quorum::of(swarm, view.inventory.as_ref().ok())),
             via: view.via.clone().ok(),
-            swarm_visible: !self.backend.sees_no_swarm(),
+            swarm_visible: !self.backend.is_provider_api_only(),
             unreachable: view.via.as_ref().err().map(|error| error.message.clone()),
             unreachable_causes: view.via.as_ref().err().map(|error| error.causes.clone()).unwrap_or_default(),
             controller_down: controller_down(view),

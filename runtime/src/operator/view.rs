@@ -128,8 +128,8 @@ impl Operator {
             Some(_) => None,
             None => self.list(&claimed.uid, None).await.ok(),
         };
-        let call_provider = self.candidates(&claimed.uid, spec, first.as_ref()).await;
-        let reached = self.reach(&call_provider).await;
+        let candidates = self.candidates(&claimed.uid, spec, first.as_ref()).await;
+        let reached = self.reach(&candidates).await;
         let mut specs = Specs::new();
         let mut swarm = Err(reached.as_ref().err().map(|error| error.in_one_line()).unwrap_or_default());
         let (mut cluster_state, mut leader) = (None, None);
@@ -173,7 +173,7 @@ impl Operator {
             && let Ok(brought) = CopiedFiles::place()
         {
             let through = self.backend.only_reachable_member();
-            let members = through.map_or(&*call_provider, std::slice::from_ref);
+            let members = through.map_or(&*candidates, std::slice::from_ref);
             // The times in this state are those of the machine's boot clock, which differs from that of this machine.
             let files: &[&str] = if through.is_some() { &[STATUS] } else { &[STATUS, MEMORY] };
             // The report shows which controllers have no status.

@@ -125,9 +125,9 @@ async fn services_are_supervised_and_stopped_in_order() {
     assert!(!socket.exists());
     let why = services.start().await.unwrap_err();
     assert!(why.contains("services.sock"), "{why}");
-    let reporter = heard.0.lock().unwrap().clone();
-    assert!(reporter.iter().any(|line| line.starts_with("boot ended: exit status: 1")), "{reporter:?}");
-    assert!(reporter.iter().any(|line| line.contains("docker ended: signal: 9")), "{reporter:?}");
+    let lines = heard.0.lock().unwrap().clone();
+    assert!(lines.iter().any(|line| line.starts_with("boot ended: exit status: 1")), "{lines:?}");
+    assert!(lines.iter().any(|line| line.contains("docker ended: signal: 9")), "{lines:?}");
 }
 
 #[tokio::test]

@@ -195,7 +195,7 @@ impl SwarmControl for ManagerEngine {
         self.service.start().await
     }
 
-    async fn entry(&self, boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
+    async fn join_credentials(&self, boot: &BootDocument) -> Result<Option<JoinCredentials>, String> {
         // A machine without known managers joins no Swarm.
         if boot.seed || boot.manager_ips.is_empty() {
             return Ok(None);
@@ -308,7 +308,7 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
         Ok(nodes) => nodes.iter().any(|node| node.id.as_deref() == Some(own.as_str())),
         Err(error) => error.has_no_leader() || matches!(error, EngineError::Silent(_)),
     };
-    let leadership = answer.map_or_else(unanswered, |nodes| among(&own, &nodes, uid));
+    let leadership = answer.map_or_else(unanswered, |nodes| leadership_from_nodes(&own, &nodes, uid));
     *known.lock().unwrap_or_else(PoisonError::into_inner) = is_own.then_some(own);
     leadership
 }
@@ -379,7 +379,7 @@ fn own_node(swarm: SwarmInfo) -> Result<String, Leadership> {
     }
 }
 
-fn among(own: &str, managers: &[models::Node], uid: &ClusterUid) -> Leadership {
+fn leadership_from_nodes(own: &str, managers: &[models::Node], uid: &ClusterUid) -> Leadership {
     let leads = |node: &&models::Node| node.manager_status.as_ref().is_some_and(|status| status.leader == Some(true));
     let is_own = |node: &models::Node| node.id.as_deref() == Some(own);
     if !managers.iter().any(is_own) {

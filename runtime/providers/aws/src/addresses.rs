@@ -45,7 +45,7 @@ impl Creation<'_> {
         for range in missing(&reserved.iter().map(|(_, range)| *range).collect::<Vec<_>>()) {
             let request = self
                 .connection
-                .acts
+                .writer
                 .create_subnet_cidr_reservation()
                 .subnet_id(&subnet.id)
                 .cidr(range.to_string())
@@ -97,7 +97,7 @@ impl Connection {
         let mut found = Vec::new();
         let mut next = None;
         loop {
-            let asked = self.asks.get_subnet_cidr_reservations().subnet_id(subnet).set_next_token(next);
+            let asked = self.reader.get_subnet_cidr_reservations().subnet_id(subnet).set_next_token(next);
             let page = asked.send().await.map_err(|error| Failure::of(&error))?;
             found.extend(page.subnet_ipv4_cidr_reservations().iter().filter_map(|reservation| {
                 Some((reservation.subnet_cidr_reservation_id()?.to_owned(), reservation.cidr()?.parse().ok()?))
@@ -113,7 +113,7 @@ impl Connection {
     async fn held_in(&self, subnet: &str) -> Result<BTreeSet<IpAddr>, Failure> {
         let in_subnet = filter("subnet-id", [subnet.to_owned()]);
         let mut pages =
-            self.asks.describe_network_interfaces().filters(in_subnet).into_paginator().page_size(PAGE).send();
+            self.reader.describe_network_interfaces().filters(in_subnet).into_paginator().page_size(PAGE).send();
         let mut held = BTreeSet::new();
         while let Some(page) = pages.next().await {
             let interfaces = page.map_err(|error| Failure::of(&error))?.network_interfaces.unwrap_or_default();

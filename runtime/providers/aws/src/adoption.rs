@@ -80,7 +80,7 @@ impl<'s> AdoptionInput<'s> {
 
     async fn check_resource(&self, resource: &ResourceSpec, id: &str) -> Result<String, ProviderError> {
         let (address, fields) = (&resource.address, &resource.instance.properties);
-        let ec2 = &self.connection.asks;
+        let ec2 = &self.connection.reader;
         let cidr = text(fields, "cidr").unwrap_or_default();
         match resource.instance.kind.as_str() {
             "aws.Vpc" => {
@@ -132,7 +132,7 @@ impl<'s> AdoptionInput<'s> {
         along: Option<&str>,
     ) -> Result<String, ProviderError> {
         let address = place.address;
-        let volume = only!(self.connection.asks.describe_volumes().volume_ids(id), volumes, id, "volume");
+        let volume = only!(self.connection.reader.describe_volumes().volume_ids(id), volumes, id, "volume");
         self.is_free(id, address, volume.tags())?;
         if let Some(uid) = self.uid {
             let own = volumes::of_member(self.connection, uid, address).await;
@@ -173,7 +173,7 @@ impl<'s> AdoptionInput<'s> {
                 None => return Ok(text(&subnet.instance.properties, "zone").map(str::to_owned)),
             },
         };
-        let there = only!(self.connection.asks.describe_subnets().subnet_ids(id), subnets, id, "subnet");
+        let there = only!(self.connection.reader.describe_subnets().subnet_ids(id), subnets, id, "subnet");
         Ok(there.availability_zone)
     }
 
@@ -197,7 +197,7 @@ impl<'s> AdoptionInput<'s> {
     /// Checks that the internet gateway of an adopted VPC is adopted, too. A VPC has at most one.
     async fn gateway_comes_along(&self, address: &Address, vpc: &str) -> Result<(), ProviderError> {
         let attached = filter("attachment.vpc-id", [vpc.to_owned()]);
-        let asked = self.connection.asks.describe_internet_gateways().filters(attached).send().await;
+        let asked = self.connection.reader.describe_internet_gateways().filters(attached).send().await;
         let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
         let Some(gateway) = there.internet_gateways().iter().find_map(|gateway| gateway.internet_gateway_id()) else {
             return Ok(());
@@ -218,7 +218,7 @@ impl<'s> AdoptionInput<'s> {
     /// Checks that a subnet has no other route table. Kit associates the one of the file.
     async fn follows_no_table(&self, subnet: &str) -> Result<(), ProviderError> {
         let by_subnet: Filter = filter("association.subnet-id", [subnet.to_owned()]);
-        let asked = self.connection.asks.describe_route_tables().filters(by_subnet).send().await;
+        let asked = self.connection.reader.describe_route_tables().filters(by_subnet).send().await;
         let tables = asked.map_err(|error| Failure::of(&error).into_provider())?;
         match tables.route_tables().iter().find(|table| !self.is_ours(table.tags())) {
             None => Ok(()),
@@ -293,7 +293,7 @@ impl<'s> AdoptionInput<'s> {
     /// Adds tags in one call. Tags that exist with the same value are not written again.
     async fn mark(&self, id: &str, mut ownership: Vec<Tag>) -> Result<(), ProviderError> {
         let of_it = filter("resource-id", [id.to_owned()]);
-        let asked = self.connection.asks.describe_tags().filters(of_it).send().await;
+        let asked = self.connection.reader.describe_tags().filters(of_it).send().await;
         let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
         let is_set = |mark: &Tag| there.tags().iter().any(|tag| tag.key() == mark.key() && tag.value() == mark.value());
         // The name stays.
@@ -301,7 +301,7 @@ impl<'s> AdoptionInput<'s> {
         if ownership.is_empty() {
             return Ok(());
         }
-        let create = self.connection.acts.create_tags().resources(id).set_tags(Some(ownership)).send();
+        let create = self.connection.writer.create_tags().resources(id).set_tags(Some(ownership)).send();
         let sent = send_request(&mut Admitted::by(&|| Ok(())), create).await;
         let sent = sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))?;
         sent.map(|_| ()).map_err(Failure::into_provider)
@@ -314,7 +314,7 @@ impl Connection {
         // All in one call: the right to remove tags depends on one of them.
         let names = [tags::CLUSTER, tags::ADDRESS, tags::READY, tags::ADOPTED, tags::RESOURCE];
         let ownership = names.iter().map(|name| Tag::builder().key(*name).build()).collect();
-        let delete = self.acts.delete_tags().resources(id).set_tags(Some(ownership)).send();
+        let delete = self.writer.delete_tags().resources(id).set_tags(Some(ownership)).send();
         let sent = send_request(&mut Admitted::by(&|| Ok(())), delete).await;
         match sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
             Ok(_) => Ok(()),

@@ -175,9 +175,9 @@ impl Connection {
     }
 
     /// Creates the policy and the instance profile of the role. Writes nothing that is up to date, because the operator may lack the right.
-    pub(crate) async fn ready_claim(&self, spec: &Spec) -> Result<(), ProviderError> {
+    pub(crate) async fn ensure_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
         let name = name(&spec.cluster);
-        self.renew_rights(spec).await?;
+        self.update_iam_policy(spec).await?;
         let profile = match self.iam.get_instance_profile().instance_profile_name(&name).send().await {
             Ok(answer) => answer.instance_profile,
             Err(error) => match Failure::of(&error) {
@@ -223,7 +223,7 @@ impl Connection {
     /// Adds the rights that managers of this version need for the machines of `spec`, and sets the permissions boundary of the file. Returns
     /// the name of the role if something changed. Instance types that are allowed or in use stay allowed: machines of an earlier revision may
     /// have to be replaced.
-    pub(crate) async fn renew_rights(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
+    pub(crate) async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
         let Some(cluster_claim) = self.cluster_claim(&spec.cluster).await? else { return Ok(None) };
         let name = name(&spec.cluster);
         let is_limited = self.set_boundary(&name, spec).await?;

@@ -25,9 +25,9 @@ pub(crate) struct Connection {
     /// The region.
     pub(crate) region: String,
     /// For requests that only read.
-    pub(crate) asks: aws_sdk_ec2::Client,
+    pub(crate) reader: aws_sdk_ec2::Client,
     /// For requests that change something.
-    pub(crate) acts: aws_sdk_ec2::Client,
+    pub(crate) writer: aws_sdk_ec2::Client,
     /// Load balancers.
     pub(crate) elb: aws_sdk_elasticloadbalancingv2::Client,
     /// IAM roles and instance profiles, which belong to no region.
@@ -49,10 +49,10 @@ impl Connection {
             .load()
             .await;
         let guarded = SharedHttpClient::new(GuardedClient(http));
-        let asks = aws_sdk_ec2::config::Builder::from(&config)
+        let reader = aws_sdk_ec2::config::Builder::from(&config)
             .http_client(guarded.clone())
             .retry_config(RetryConfig::standard().with_max_attempts(ASKED));
-        let acts = aws_sdk_ec2::config::Builder::from(&config)
+        let writer = aws_sdk_ec2::config::Builder::from(&config)
             .http_client(guarded.clone())
             .retry_config(RetryConfig::disabled());
         let elb = aws_sdk_elasticloadbalancingv2::config::Builder::from(&config)
@@ -62,8 +62,8 @@ impl Connection {
             aws_sdk_iam::config::Builder::from(&config).http_client(guarded).retry_config(RetryConfig::disabled());
         Self {
             region: region.to_owned(),
-            asks: aws_sdk_ec2::Client::from_conf(asks.build()),
-            acts: aws_sdk_ec2::Client::from_conf(acts.build()),
+            reader: aws_sdk_ec2::Client::from_conf(reader.build()),
+            writer: aws_sdk_ec2::Client::from_conf(writer.build()),
             elb: aws_sdk_elasticloadbalancingv2::Client::from_conf(elb.build()),
             iam: aws_sdk_iam::Client::from_conf(iam.build()),
             secrets: aws_sdk_secretsmanager::Client::new(&config),

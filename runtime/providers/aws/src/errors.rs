@@ -168,7 +168,7 @@ impl Failure {
     }
 
     /// True if EC2 has no capacity of this instance type in this zone, or the account reached its limit. Another type or zone may have some.
-    pub(crate) fn is_for_want_of_capacity(&self) -> bool {
+    pub(crate) fn is_insufficient_capacity(&self) -> bool {
         let codes = [
             "InsufficientFreeAddressesInSubnet",
             "InsufficientInstanceCapacity",

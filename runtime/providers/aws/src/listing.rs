@@ -101,7 +101,7 @@ impl Connection {
 
     /// Returns the cluster's instances by ID. Includes terminated ones while EC2 shows them.
     async fn instances(&self, uid: &ClusterUid) -> Result<BTreeMap<String, ec2::Instance>, Failure> {
-        let asked = self.asks.describe_instances().filters(of_tag(tags::UID, uid.as_str()));
+        let asked = self.reader.describe_instances().filters(of_tag(tags::UID, uid.as_str()));
         let mut pages = asked.into_paginator().page_size(PAGE).send();
         let mut found = BTreeMap::new();
         while let Some(page) = pages.next().await {
@@ -122,7 +122,7 @@ impl Connection {
             return BTreeSet::new();
         }
         let marked = filter("status-code", ["marked-for-stop", "marked-for-termination"].map(str::to_owned));
-        let found = self.asks.describe_spot_instance_requests().filters(marked).into_paginator().items().send();
+        let found = self.reader.describe_spot_instance_requests().filters(marked).into_paginator().items().send();
         let found = found.collect::<Result<Vec<_>, _>>().await.unwrap_or_default();
         found.iter().filter_map(|request| request.instance_id()).map(MachineId::from).collect()
     }
@@ -133,7 +133,8 @@ impl Connection {
     }
 
     pub(crate) async fn volumes_by(&self, filters: Vec<Filter>) -> Result<Vec<ec2::Volume>, Failure> {
-        let mut pages = self.asks.describe_volumes().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
+        let mut pages =
+            self.reader.describe_volumes().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
         let mut found = Vec::new();
         while let Some(page) = pages.next().await {
             found.extend(page.map_err(|error| Failure::of(&error))?.volumes.unwrap_or_default());
@@ -147,7 +148,7 @@ impl Connection {
             filter("key", [tags::RESOURCE, tags::READY, tags::ADOPTED, tags::LOAD_BALANCER].map(str::to_owned)),
             filter("value", [format!("{uid}*")]),
         ];
-        let mut pages = self.asks.describe_tags().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
+        let mut pages = self.reader.describe_tags().set_filters(Some(filters)).into_paginator().page_size(PAGE).send();
         let mut ownership = BTreeMap::new();
         let (mut ready, mut adopted, mut balancers) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         while let Some(page) = pages.next().await {
@@ -192,7 +193,7 @@ impl Connection {
             if !vpcs.is_empty() {
                 filters.push(filter("vpc-id", vpcs.clone()));
             }
-            let asked = self.asks.describe_network_interfaces().set_filters(Some(filters));
+            let asked = self.reader.describe_network_interfaces().set_filters(Some(filters));
             let mut pages = asked.into_paginator().page_size(PAGE).send();
             while let Some(page) = pages.next().await {
                 let page = page.map_err(|error| Failure::of(&error))?;
@@ -205,7 +206,8 @@ impl Connection {
                         || tags.get(tags::RESOURCE).is_some_and(|mark| ResourceTag::read(mark, uid).is_some());
                     if !ours {
                         unmanaged.extend(
-                            held_by(&interface, some).map(|ip| UnmanagedResource { ip, what: what(&interface) }),
+                            held_by(&interface, some)
+                                .map(|ip| UnmanagedResource { ip, what: describe_interface(&interface) }),
                         );
                     }
                 }
@@ -227,7 +229,7 @@ fn held_by(interface: &ec2::NetworkInterface, ips: &[IpAddr]) -> impl Iterator<I
 }
 
 /// Describes an interface for the operator.
-fn what(interface: &ec2::NetworkInterface) -> String {
+fn describe_interface(interface: &ec2::NetworkInterface) -> String {
     let id = interface.network_interface_id().unwrap_or_default();
     match interface.attachment().and_then(|attachment| attachment.instance_id()) {
         Some(instance) => format!("instance {instance}"),

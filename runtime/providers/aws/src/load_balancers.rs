@@ -120,7 +120,7 @@ impl Creation<'_> {
         for subnet in list(fields.get("subnets")) {
             ids.push(self.known.id(self.connection, self.uid, Some(subnet), "subnets").await?);
         }
-        let own = self.connection.asks.describe_subnets().filters(filter("subnet-id", ids.clone())).send().await;
+        let own = self.connection.reader.describe_subnets().filters(filter("subnet-id", ids.clone())).send().await;
         let own = own.map_err(|error| Failure::of(&error).before_sending())?;
         for subnet in self.known.subnets_for(self.connection, (self.cluster, self.uid), fields, None).await? {
             let why = if ids.contains(&subnet.id) {

@@ -210,7 +210,7 @@ impl Creation<'_> {
         let placement = text(machine, "placement_group").map(|group| Placement::builder().group_name(group).build());
         let launch = self
             .connection
-            .acts
+            .writer
             .run_instances()
             .min_count(1)
             .max_count(1)
@@ -298,11 +298,11 @@ impl Creation<'_> {
             let request = request.client_token(attempt.token(token)).instance_type(InstanceType::from(kind));
             return match send_request(call, request.send()).await? {
                 Ok(_) => Ok(()),
-                Err(failure) if failure.is_for_want_of_capacity() && attempt.option + 1 < options.len() => {
+                Err(failure) if failure.is_insufficient_capacity() && attempt.option + 1 < options.len() => {
                     attempt = Attempt { option: attempt.option + 1, ip: None };
                     continue;
                 }
-                Err(failure) if failure.is_for_want_of_capacity() && has_others => {
+                Err(failure) if failure.is_insufficient_capacity() && has_others => {
                     self.known.asks(token, Attempt::default());
                     Err(failure.into_outcome())
                 }
@@ -322,7 +322,7 @@ impl Creation<'_> {
                 Err(failure) if failure.is("IdempotentParameterMismatch") => self.check_same_request(failure).await,
                 Err(failure) if failure.is("UnauthorizedOperation") => Err(not_allowed(failure, kind)),
                 Err(failure) if failure.is("InvalidKeyPair.NotFound") => Err(self.no_key_pair(failure)),
-                Err(failure) if failure.is("InvalidIPAddress.InUse") => Err(self.held_by_our_own(failure).await),
+                Err(failure) if failure.is("InvalidIPAddress.InUse") => Err(self.explain_ip_conflict(failure).await),
                 Err(failure) => Err(failure.into_outcome()),
             };
         }
@@ -363,7 +363,7 @@ impl Creation<'_> {
         }
         // Only one machine can have a member's IP address. And an operation that began under this lease was sent by no other manager.
         let alone = self.request.ip.is_some() || self.authority == Authority::Lease(Epoch(self.request.generation.0));
-        if !waits || alone || self.known.would_show(&self.request.token, Instant::now()) {
+        if !waits || alone || self.known.is_past_listing_delay(&self.request.token, Instant::now()) {
             return Ok(false);
         }
         Err(refused(
@@ -376,7 +376,7 @@ impl Creation<'_> {
     /// True if the machine with this token was created by the same request. None if EC2 shows no such machine.
     async fn was_created(&self) -> Result<Option<bool>, Failure> {
         let by_token = filter(&format!("tag:{}", tags::TOKEN), [self.request.token.as_str().to_owned()]);
-        let asked = self.connection.asks.describe_instances().filters(by_token).send().await;
+        let asked = self.connection.reader.describe_instances().filters(by_token).send().await;
         let answer = asked.map_err(|error| Failure::of(&error))?;
         let mut machines = answer.reservations().iter().flat_map(|reservation| reservation.instances());
         let tags = machines.next().map(|instance| tags::by_name(instance.tags()));
@@ -398,11 +398,11 @@ impl Creation<'_> {
     }
 
     /// Outcome if the IP address is in use. Names the interface of the file that has it, if the machine does not refer to that.
-    async fn held_by_our_own(&self, failure: Failure) -> Outcome {
+    async fn explain_ip_conflict(&self, failure: Failure) -> Outcome {
         let refusal = failure.into_outcome();
         let Some(ip) = self.request.ip else { return refusal };
         let at_ip = filter("addresses.private-ip-address", [ip.to_string()]);
-        let Ok(answer) = self.connection.asks.describe_network_interfaces().filters(at_ip).send().await else {
+        let Ok(answer) = self.connection.reader.describe_network_interfaces().filters(at_ip).send().await else {
             return refusal;
         };
         let mark = |interface: &NetworkInterface| {
@@ -493,7 +493,7 @@ fn not_allowed(failure: Failure, kind: &str) -> Outcome {
 
 impl Connection {
     pub(crate) async fn start(&self, machine: &MachineId, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        done(call, self.acts.start_instances().instance_ids(machine.as_str()).send()).await
+        done(call, self.writer.start_instances().instance_ids(machine.as_str()).send()).await
     }
 
     /// Reboots a machine. If its host fails, stops the machine instead: the controller starts it again, and EC2 then runs it on another host,
@@ -501,19 +501,19 @@ impl Connection {
     pub(crate) async fn reboot(&self, machine: &MachineId, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         // If the state of the host is unknown, or the role of an older cluster does not allow a stop, the machine is rebooted.
         if self.is_on_failing_host(machine).await.unwrap_or(false) {
-            match send_request(call, self.acts.stop_instances().instance_ids(machine.as_str()).send()).await? {
+            match send_request(call, self.writer.stop_instances().instance_ids(machine.as_str()).send()).await? {
                 // A one-time spot instance cannot be stopped.
                 Err(failure) if failure.is("UnsupportedOperation") || failure.is("UnauthorizedOperation") => {}
                 Ok(_) => return Ok(()),
                 Err(failure) => return Err(failure.into_outcome()),
             }
         }
-        done(call, self.acts.reboot_instances().instance_ids(machine.as_str()).send()).await
+        done(call, self.writer.reboot_instances().instance_ids(machine.as_str()).send()).await
     }
 
     /// True if the host of a machine fails EC2's status checks, or EC2 retires it.
     async fn is_on_failing_host(&self, machine: &MachineId) -> Result<bool, Failure> {
-        let asked = self.asks.describe_instance_status().instance_ids(machine.as_str()).send().await;
+        let asked = self.reader.describe_instance_status().instance_ids(machine.as_str()).send().await;
         let answer = asked.map_err(|error| Failure::of(&error))?;
         Ok(answer.instance_statuses().iter().any(|shown| {
             let checks = shown.system_status().and_then(|checks| checks.status());
@@ -538,17 +538,17 @@ impl Connection {
         let (set, removed): (Vec<Tag>, Vec<Tag>) = tags.partition(|tag| tag.value.is_some());
         // Without any tag, DeleteTags deletes all.
         if !removed.is_empty() {
-            done(call, self.acts.delete_tags().set_resources(ids()).set_tags(Some(removed)).send()).await?;
+            done(call, self.writer.delete_tags().set_resources(ids()).set_tags(Some(removed)).send()).await?;
         }
         if !set.is_empty() {
-            done(call, self.acts.create_tags().set_resources(ids()).set_tags(Some(set)).send()).await?;
+            done(call, self.writer.create_tags().set_resources(ids()).set_tags(Some(set)).send()).await?;
         }
         Ok(())
     }
 
     /// Terminates one machine. A batch would fail for all machines of a zone if one of them has termination protection.
     pub(crate) async fn terminate(&self, machine: &MachineId, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        done(call, self.acts.terminate_instances().instance_ids(machine.as_str()).send()).await
+        done(call, self.writer.terminate_instances().instance_ids(machine.as_str()).send()).await
     }
 }
 

@@ -69,7 +69,7 @@ async fn region() -> Result<MetadataAnswer, MetadataError> {
 async fn network(question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
     let (name, tag) = (argument(question, "name")?, argument(question, "tag")?);
     let region = region_of(question)?;
-    let ec2 = Connection::to(region).await.asks;
+    let ec2 = Connection::to(region).await.reader;
     let by_tag = filter(&format!("tag:{tag}"), [name.clone()]);
     let failed = |failure: Failure| {
         MetadataError::new(format!("cannot search {region}: {}", failure.into_provider()))
@@ -114,7 +114,7 @@ async fn image(question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataEr
     let (name, owner) = (argument(question, "name")?, argument(question, "owner")?);
     let region = region_of(question)?;
     let connection = Connection::to(region).await;
-    let asked = connection.asks.describe_images().owners(&owner);
+    let asked = connection.reader.describe_images().owners(&owner);
     let asked = asked.filters(filter("name", [name.clone()])).filters(filter("state", ["available".to_owned()]));
     let mut pages = asked.into_paginator().send();
     let mut newest: Option<(String, String, String)> = None;

@@ -19,7 +19,7 @@ impl Connection {
     pub(crate) async fn check_offers(&self, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
         let kinds: BTreeSet<&str> = machines.iter().flat_map(|one| types_of(&one.machine.properties)).collect();
         let by_name = filter("instance-type", kinds.into_iter().map(str::to_owned));
-        let offered = self.asks.describe_instance_types().filters(by_name).into_paginator().items().send();
+        let offered = self.reader.describe_instance_types().filters(by_name).into_paginator().items().send();
         let Ok(offered) = offered.collect::<Result<Vec<_>, _>>().await else { return Ok(()) };
         let mut architectures = BTreeMap::new();
         for kind in &offered {
@@ -59,7 +59,7 @@ impl Connection {
 
     /// Returns an image, or nothing if EC2 does not answer.
     async fn image(&self, id: &str) -> Result<Option<Image>, String> {
-        match self.asks.describe_images().image_ids(id).send().await {
+        match self.reader.describe_images().image_ids(id).send().await {
             Ok(answer) => Ok(answer.images.unwrap_or_default().pop()),
             Err(error) => {
                 let failure = Failure::of(&error);

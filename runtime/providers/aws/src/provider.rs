@@ -104,7 +104,7 @@ impl AwsProvider {
         *self.revision.lock().unwrap_or_else(PoisonError::into_inner) = Some((revision, bytes));
     }
 
-    /// Sets all secrets of the cluster, by fingerprint, for the first manager. See [`AwsProvider::ready_claim`].
+    /// Sets all secrets of the cluster, by fingerprint, for the first manager. See [`AwsProvider::ensure_manager_role`].
     pub fn set_first_secrets(&self, secrets: Secrets) {
         *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets;
     }
@@ -176,9 +176,9 @@ impl AwsProvider {
     ///
     /// # Errors
     /// If AWS refuses a request, or does not answer.
-    pub async fn ready_claim(&self, spec: &Spec) -> Result<(), ProviderError> {
+    pub async fn ensure_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
         let connection = self.connection().await;
-        connection.ready_claim(spec).await?;
+        connection.ensure_manager_role(spec).await?;
         let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if secrets.is_empty() { Ok(()) } else { connection.put_secrets(&self.cluster, &secrets).await }
     }
@@ -312,8 +312,8 @@ impl Provider for AwsProvider {
         self.connection().await.snapshots(uid, address).await.map_err(Failure::into_provider)
     }
 
-    async fn renew_rights(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
-        self.connection().await.renew_rights(spec).await
+    async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
+        self.connection().await.update_iam_policy(spec).await
     }
 
     async fn secrets(&self, _uid: &ClusterUid) -> Result<Option<Secrets>, ProviderError> {

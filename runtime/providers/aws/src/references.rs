@@ -86,7 +86,7 @@ impl IdCache {
     }
 
     /// Stores that EC2 shows no machine of a launch at `now`. Returns true if it would show one that another process created.
-    pub(crate) fn would_show(&self, token: &Token, now: Instant) -> bool {
+    pub(crate) fn is_past_listing_delay(&self, token: &Token, now: Instant) -> bool {
         let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
         match launches.entry(token.clone()).or_insert(Launch::NotShown(now)) {
             Launch::Sent(_) => true,
@@ -143,7 +143,7 @@ impl IdCache {
         if let Some(device) = known {
             return Ok(device);
         }
-        let asked = connection.asks.describe_images().image_ids(image).send().await;
+        let asked = connection.reader.describe_images().image_ids(image).send().await;
         let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
         let device = answer.images().first().and_then(|image| image.root_device_name()).ok_or_else(|| {
             refused(
@@ -203,9 +203,9 @@ mod tests {
     #[test]
     fn possible_launch_of_another_waits_a_minute() {
         let (known, token, now) = (IdCache::default(), Token::from("t"), Instant::now());
-        assert!(!known.would_show(&token, now));
-        assert!(!known.would_show(&token, now + LISTING_DELAY / 2));
-        assert!(known.would_show(&token, now + LISTING_DELAY), "from the first look on");
+        assert!(!known.is_past_listing_delay(&token, now));
+        assert!(!known.is_past_listing_delay(&token, now + LISTING_DELAY / 2));
+        assert!(known.is_past_listing_delay(&token, now + LISTING_DELAY), "from the first look on");
         assert_eq!(known.asked(&token), None);
         let attempt = Attempt { option: 1, ip: Some([10, 0, 0, 4].into()) };
         known.asks(&token, attempt);

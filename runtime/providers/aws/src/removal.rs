@@ -50,7 +50,7 @@ impl Connection {
     }
 
     async fn remove_one(&self, id: &str) -> Result<(), ProviderError> {
-        let ec2 = &self.acts;
+        let ec2 = &self.writer;
         match id.split('-').next().unwrap_or_default() {
             "vpc" => call!(ec2.delete_vpc().vpc_id(id)),
             "subnet" => {
@@ -72,7 +72,7 @@ impl Connection {
             }
             "sg" => call!(ec2.delete_security_group().group_id(id)),
             "igw" => {
-                let asked = self.asks.describe_internet_gateways().internet_gateway_ids(id).send().await;
+                let asked = self.reader.describe_internet_gateways().internet_gateway_ids(id).send().await;
                 let attached = match asked.map_err(|error| Failure::of(&error)) {
                     Ok(answer) => answer.internet_gateways.unwrap_or_default(),
                     Err(failure) if failure.is_not_found() => return Ok(()),
@@ -84,7 +84,7 @@ impl Connection {
                 call!(ec2.delete_internet_gateway().internet_gateway_id(id))
             }
             "rtb" => {
-                let asked = self.asks.describe_route_tables().route_table_ids(id).send().await;
+                let asked = self.reader.describe_route_tables().route_table_ids(id).send().await;
                 let tables = match asked.map_err(|error| Failure::of(&error)) {
                     Ok(answer) => answer.route_tables.unwrap_or_default(),
                     Err(failure) if failure.is_not_found() => return Ok(()),
@@ -99,7 +99,7 @@ impl Connection {
             "eni" => {
                 // The Elastic IP existed before the cluster, and stays in the account.
                 let by_interface = filter("network-interface-id", [id.to_owned()]);
-                let asked = self.asks.describe_addresses().filters(by_interface).send().await;
+                let asked = self.reader.describe_addresses().filters(by_interface).send().await;
                 let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
                 for association in there.addresses().iter().filter_map(|address| address.association_id()) {
                     call!(ec2.disassociate_address().association_id(association))?;

@@ -82,7 +82,7 @@ impl Creation<'_> {
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 // Until the end, it has neither configuration, so that the former one can be applied again.
                 let mark = Creation { content: &"changing".into(), ..*self }.mark()?;
-                done(call, self.connection.acts.create_tags().resources(id).tags(mark).send()).await?;
+                done(call, self.connection.writer.create_tags().resources(id).tags(mark).send()).await?;
                 // In this order, a port with another range of addresses is never closed.
                 self.finish(id, call).await?;
                 self.close_ports(id, call).await?;
@@ -90,11 +90,11 @@ impl Creation<'_> {
             "aws.RouteTable" => self.finish_routes(id, call).await?,
             _ => return Err(self.is_fixed(id)),
         }
-        done(call, self.connection.acts.create_tags().resources(id).tags(self.mark()?).send()).await
+        done(call, self.connection.writer.create_tags().resources(id).tags(self.mark()?).send()).await
     }
 
     async fn create(&self, call: &mut Admitted<'_>) -> Result<String, Outcome> {
-        let ec2 = &self.connection.acts;
+        let ec2 = &self.connection.writer;
         let field = |name: &str| text(&self.instance.properties, name).unwrap_or_default();
         match self.instance.kind.as_str() {
             "aws.Vpc" => {
@@ -201,7 +201,7 @@ impl Creation<'_> {
         match first.filter(|first| *first < id) {
             None => Ok(id),
             Some(first) => {
-                let ec2 = &self.connection.acts;
+                let ec2 = &self.connection.writer;
                 match self.instance.kind.as_str() {
                     "aws.Vpc" => done(call, ec2.delete_vpc().vpc_id(id).send()).await?,
                     "aws.InternetGateway" => {
@@ -216,7 +216,7 @@ impl Creation<'_> {
 
     /// Sends the requests that follow the creation. Each may be repeated.
     async fn finish(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        let ec2 = &self.connection.acts;
+        let ec2 = &self.connection.writer;
         match self.instance.kind.as_str() {
             "aws.InternetGateway" => {
                 let vpc = self.reference("vpc").await?;
@@ -235,7 +235,7 @@ impl Creation<'_> {
     }
 
     async fn finish_routes(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        let ec2 = &self.connection.acts;
+        let ec2 = &self.connection.writer;
         for route in list(self.instance.properties.get("routes")) {
             let to = route.get("to").and_then(Value::as_str).unwrap_or_default();
             let request = ec2.create_route().route_table_id(id).destination_cidr_block(to);
@@ -250,7 +250,7 @@ impl Creation<'_> {
             };
             done(call, request.send()).await?;
         }
-        let asked = self.connection.asks.describe_route_tables().route_table_ids(id).send().await;
+        let asked = self.connection.reader.describe_route_tables().route_table_ids(id).send().await;
         let tables = asked.map_err(|error| Failure::of(&error).before_sending())?;
         let associated: Vec<&str> = tables
             .route_tables()
@@ -284,7 +284,7 @@ impl Creation<'_> {
     }
 
     async fn open_ports(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        let ec2 = &self.connection.acts;
+        let ec2 = &self.connection.writer;
         let rules: Vec<IpPermission> = self.ports(id).iter().map(IngressRule::permission).collect();
         if rules.is_empty() {
             return Ok(());
@@ -305,7 +305,7 @@ impl Creation<'_> {
 
     /// Closes all ports that the file does not open.
     async fn close_ports(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        let asked = self.connection.asks.describe_security_groups().group_ids(id).send().await;
+        let asked = self.connection.reader.describe_security_groups().group_ids(id).send().await;
         let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
         let open =
             answer.security_groups().iter().flat_map(|group| group.ip_permissions()).flat_map(IngressRule::all_of);
@@ -315,18 +315,18 @@ impl Creation<'_> {
         if extra.is_empty() {
             return Ok(());
         }
-        let ec2 = &self.connection.acts;
+        let ec2 = &self.connection.writer;
         done(call, ec2.revoke_security_group_ingress().group_id(id).set_ip_permissions(Some(extra)).send()).await
     }
 
     /// Associates the Elastic IP of an interface, unless something else uses it.
     async fn finish_address(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
         let elastic_ip = text(&self.instance.properties, "elastic_ip").unwrap_or_default();
-        let associate = self.connection.acts.associate_address().allocation_id(elastic_ip).network_interface_id(id);
+        let associate = self.connection.writer.associate_address().allocation_id(elastic_ip).network_interface_id(id);
         match send_request(call, associate.allow_reassociation(false).send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("Resource.AlreadyAssociated") => {
-                let asked = self.connection.asks.describe_addresses().allocation_ids(elastic_ip).send().await;
+                let asked = self.connection.reader.describe_addresses().allocation_ids(elastic_ip).send().await;
                 let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
                 let holder = answer.addresses().iter().find_map(|address| address.network_interface_id());
                 if holder == Some(id) {
@@ -348,7 +348,7 @@ impl Creation<'_> {
             return Ok(());
         }
         let ready = tags::tag(tags::READY, self.uid.as_str());
-        done(call, self.connection.acts.create_tags().resources(id).tags(ready).send()).await
+        done(call, self.connection.writer.create_tags().resources(id).tags(ready).send()).await
     }
 
     fn is_created_atomically(&self) -> bool {
@@ -383,7 +383,7 @@ impl Creation<'_> {
 
     /// Waits until a NAT gateway can be used, which takes two minutes.
     async fn is_available(&self, id: &str) -> Result<(), Outcome> {
-        let asked = self.connection.asks.describe_nat_gateways().nat_gateway_ids(id).send().await;
+        let asked = self.connection.reader.describe_nat_gateways().nat_gateway_ids(id).send().await;
         let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
         let shown = answer.nat_gateways().first();
         match shown.and_then(|gateway| gateway.state()) {

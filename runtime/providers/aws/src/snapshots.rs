@@ -26,7 +26,7 @@ impl SnapshotRequest<'_> {
     /// Takes a snapshot, unless the volume has one that is later than `since_wall_ms`. Then deletes the oldest complete ones, so that `keep` are left.
     /// Snapshots of other tools have the volume's token if they copied its tags, and do not count.
     pub(crate) async fn take(&self, since_wall_ms: u64, keep: usize, call: &mut Admitted<'_>) -> Result<(), Outcome> {
-        let acts = &self.connection.acts;
+        let acts = &self.connection.writer;
         let shown = self.connection.shown_snapshots(self.uid, self.address).await.map_err(Failure::before_sending)?;
         let is_own = |shown: &&ec2::Snapshot| {
             shown.volume_id() == Some(self.volume.as_str())
@@ -73,7 +73,7 @@ impl Connection {
             filter(&format!("tag:{}", tags::ADDRESS), [address.as_str().to_owned()]),
             filter("status", ["pending", "completed"].map(str::to_owned)),
         ];
-        let asked = self.asks.describe_snapshots().owner_ids("self").set_filters(Some(filters.into()));
+        let asked = self.reader.describe_snapshots().owner_ids("self").set_filters(Some(filters.into()));
         let found = asked.into_paginator().items().send().collect::<Result<Vec<_>, _>>().await;
         let mut found = found.map_err(|error| Failure::of(&error))?;
         found.sort_by_key(|shown| (Reverse(shown.start_time().and_then(wall_ms)), shown.snapshot_id.clone()));

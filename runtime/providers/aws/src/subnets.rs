@@ -83,7 +83,7 @@ impl IdCache {
 impl Connection {
     /// Returns the subnets that match, in order of their zones.
     async fn subnets(&self, filters: Vec<Filter>) -> Result<Vec<Subnet>, Failure> {
-        let mut pages = self.asks.describe_subnets().set_filters(Some(filters)).into_paginator().send();
+        let mut pages = self.reader.describe_subnets().set_filters(Some(filters)).into_paginator().send();
         let mut found = Vec::new();
         while let Some(page) = pages.next().await {
             found.extend(page.map_err(|error| Failure::of(&error))?.subnets.unwrap_or_default().iter().filter_map(of));

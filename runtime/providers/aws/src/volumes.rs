@@ -64,7 +64,7 @@ impl Creation<'_> {
         let encrypted = !matches!(self.properties.get("encrypted"), Some(Value::Bool(false)));
         let create = self
             .connection
-            .acts
+            .writer
             .create_volume()
             .client_token(self.token.as_str())
             .availability_zone(zone)
@@ -169,7 +169,8 @@ impl Connection {
         call: &mut Admitted<'_>,
     ) -> Result<(), Outcome> {
         let device = if address.owner().is_some() { DATA_DEVICE } else { DEVICE };
-        let attach = self.acts.attach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).device(device);
+        let attach =
+            self.writer.attach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).device(device);
         match send_request(call, attach.send()).await? {
             Ok(_) => Ok(()),
             // An earlier attempt may have attached it to this machine.
@@ -194,7 +195,7 @@ impl Connection {
         let (iops, throughput) = if kind == VolumeType::Gp3 { (Some(3000), Some(125)) } else { (None, None) };
         let (iops, throughput) = (int(properties, "iops").or(iops), int(properties, "throughput").or(throughput));
         let by_id = filter("volume-id", [volume.as_str().to_owned()]);
-        let asked = self.asks.describe_volumes_modifications().filters(by_id).send().await;
+        let asked = self.reader.describe_volumes_modifications().filters(by_id).send().await;
         let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
         let has_succeeded =
             |last: &&ec2::VolumeModification| last.modification_state() != Some(&VolumeModificationState::Failed);
@@ -205,7 +206,7 @@ impl Connection {
                     (last.target_size(), kind, last.target_iops(), last.target_throughput())
                 }
                 None => {
-                    let asked = self.asks.describe_volumes().volume_ids(volume.as_str()).send().await;
+                    let asked = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
                     let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
                     let shown = answer.volumes().first();
                     let kind = shown.and_then(|shown| shown.volume_type()).cloned();
@@ -224,7 +225,7 @@ impl Connection {
         if is_same {
             return Ok(());
         }
-        let change = self.acts.modify_volume().volume_id(volume.as_str()).size(gib).volume_type(kind);
+        let change = self.writer.modify_volume().volume_id(volume.as_str()).size(gib).volume_type(kind);
         done(call, change.set_iops(iops).set_throughput(throughput).send()).await
     }
 
@@ -235,7 +236,7 @@ impl Connection {
         machine: &MachineId,
         call: &mut Admitted<'_>,
     ) -> Result<(), Outcome> {
-        let asked = self.asks.describe_instances().instance_ids(machine.as_str()).send().await;
+        let asked = self.reader.describe_instances().instance_ids(machine.as_str()).send().await;
         let ended = match asked.map_err(|error| Failure::of(&error)) {
             Ok(answer) => {
                 let machines = answer.reservations().iter().flat_map(|reservation| reservation.instances());
@@ -258,7 +259,7 @@ impl Connection {
                 format!("volume {volume} is attached to {machine}, which is not terminated yet"),
             ));
         }
-        let detach = self.acts.detach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).force(true);
+        let detach = self.writer.detach_volume().volume_id(volume.as_str()).instance_id(machine.as_str()).force(true);
         match send_request(call, detach.send()).await? {
             Ok(_) => Ok(()),
             Err(failure) => Err(failure.into_outcome()),
@@ -273,12 +274,12 @@ impl Connection {
         value: &str,
         call: &mut Admitted<'_>,
     ) -> Result<(), Outcome> {
-        done(call, self.acts.create_tags().resources(volume.as_str()).tags(tags::tag(name, value)).send()).await
+        done(call, self.writer.create_tags().resources(volume.as_str()).tags(tags::tag(name, value)).send()).await
     }
 
     /// Returns the machines to which a volume is attached. None if EC2 does not show the volume.
     async fn holders(&self, volume: &VolumeId) -> Result<Option<Vec<MachineId>>, Failure> {
-        let asked = self.asks.describe_volumes().volume_ids(volume.as_str()).send().await;
+        let asked = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
         let answer = asked.map_err(|error| Failure::of(&error))?;
         let shown = answer.volumes().iter().find(|shown| shown.volume_id() == Some(volume.as_str()));
         Ok(shown.map(|shown| {
@@ -295,7 +296,7 @@ impl Connection {
         volume: &VolumeId,
         call: &mut Admitted<'_>,
     ) -> Result<(), ProviderError> {
-        let asked = self.asks.describe_volumes().volume_ids(volume.as_str()).send().await;
+        let asked = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
         let none = || failed("NoSuchVolume", format!("the cluster has no volume {volume}"));
         let answer = match asked.map_err(|error| Failure::of(&error)) {
             Ok(answer) => answer,
@@ -306,7 +307,7 @@ impl Connection {
         if !ours {
             return Err(none());
         }
-        let delete = self.acts.delete_volume().volume_id(volume.as_str()).send();
+        let delete = self.writer.delete_volume().volume_id(volume.as_str()).send();
         match send_request(call, delete).await.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() => Ok(()),

@@ -111,7 +111,7 @@ async fn managers_policy_matches_calls() {
     spec.resources
         .push(kit_model::ResourceSpec { instance: world.load_balancer("a", "[]"), ..spec.resources[0].clone() });
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ready_claim(&spec).await.expect("ready");
+    world.provider.ensure_manager_role(&spec).await.expect("ready");
     // A new provider, like in another process, without the cache of the operator's.
     world.provider = provider_of(&world.cluster);
     lab("calls-clear", None);
@@ -154,7 +154,7 @@ async fn operator_policy_matches_calls() {
     things.push(("entry".into(), world.interface(2, &elastic_ip)));
     lab("calls-clear", None);
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ready_claim(&spec(&world)).await.expect("ready");
+    world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
     assert_eq!(asked_for(), allowed(&of_administrator(&spec(&world))));
     lab("calls-clear", None);
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
@@ -166,7 +166,7 @@ async fn operator_policy_matches_calls() {
     };
     let asked = tokio::task::spawn_blocking(move || AwsSource.look_up(&question)).await;
     asked.expect("asked").expect("an image");
-    world.provider.ready_claim(&spec(&world)).await.expect("ready");
+    world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
     for (address, described) in &things {
         done(&world, create(&world.uid, address, Arc::clone(described))).await;
     }

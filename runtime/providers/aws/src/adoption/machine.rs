@@ -42,7 +42,7 @@ impl<'s> AdoptionInput<'s> {
     ) -> Result<(String, Option<String>), ProviderError> {
         let address = place.address;
         let reservation =
-            only!(self.connection.asks.describe_instances().instance_ids(id), reservations, id, "instance");
+            only!(self.connection.reader.describe_instances().instance_ids(id), reservations, id, "instance");
         let instance = reservation.instances().first().ok_or_else(|| none(id, "instance"))?;
         let disks = other_disks(instance);
         if place.role != Role::Plain {
@@ -107,7 +107,7 @@ impl<'s> AdoptionInput<'s> {
         }
         let ours = [(tags::UID, uid.as_str()), (tags::ADDRESS, place.address.as_str())];
         let ours = ours.map(|(name, value)| filter(&format!("tag:{name}"), [value.to_owned()]));
-        let asked = self.connection.asks.describe_instances().set_filters(Some(ours.to_vec())).send().await;
+        let asked = self.connection.reader.describe_instances().set_filters(Some(ours.to_vec())).send().await;
         let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
         let mut there = there.reservations().iter().flat_map(|reservation| reservation.instances());
         let lives = |one: &&Ec2Instance| !state(one.state().and_then(|state| state.name())).is_terminal();

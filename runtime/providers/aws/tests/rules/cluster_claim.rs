@@ -15,7 +15,7 @@ async fn cluster_claim_is_the_managers_role() {
     let cluster_claim = world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     assert_eq!(cluster_claim.uid, world.uid);
     for _ in 0..2 {
-        world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
+        world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
     }
     let mut request = world.request("managers.m1", 1, Some(world.ip(1)));
     request.boot.manager = true;
@@ -37,7 +37,7 @@ async fn first_manager_gets_secrets() {
     // An interrupted operator repeats the transfer, here with another secret.
     for text in ["hunter2", "hunter3"] {
         world.provider.set_first_secrets(secrets(text));
-        world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
+        world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
         assert_eq!(machine.secrets(&world.uid).await, Ok(Some(secrets(text))));
     }
     for _ in 0..2 {
@@ -45,7 +45,7 @@ async fn first_manager_gets_secrets() {
         assert_eq!(machine.secrets(&world.uid).await, Ok(None));
     }
     world.provider.set_first_secrets(secrets(&"x".repeat(70_000)));
-    let error = world.provider.ready_claim(&world::spec(&world)).await.expect_err("too long");
+    let error = world.provider.ensure_manager_role(&world::spec(&world)).await.expect_err("too long");
     assert_eq!(error.code, "SecretsTooLong");
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }
@@ -85,10 +85,11 @@ async fn profile_with_another_role_is_a_conflict() {
 iam.create_instance_profile(InstanceProfileName='{profile}')
 iam.add_role_to_instance_profile(InstanceProfileName='{profile}', RoleName='{other}')"
     ));
-    let error = world.provider.ready_claim(&world::spec(&world)).await.expect_err("the profile has another role");
+    let error =
+        world.provider.ensure_manager_role(&world::spec(&world)).await.expect_err("the profile has another role");
     assert!(error.code == "AnchorConflict" && error.message.contains(&other), "{error:?}");
     iam(&format!("iam.remove_role_from_instance_profile(InstanceProfileName='{profile}', RoleName='{other}')"));
-    world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
+    world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }
 
@@ -97,10 +98,10 @@ iam.add_role_to_instance_profile(InstanceProfileName='{profile}', RoleName='{oth
 async fn missing_permissions_are_added() {
     let Some((world, _turn)) = turn().await else { return };
     let spec = world::spec(&world);
-    let renew = || world.provider.renew_rights(&spec);
+    let renew = || world.provider.update_iam_policy(&spec);
     assert_eq!(renew().await, Ok(None), "there is no role");
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
-    world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
+    world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
     let role = format!("kit-{}", world.cluster);
     let written = || changes().iter().filter(|call| call["action"] == "iam:PutRolePolicy").count();
     assert_eq!((renew().await, written()), (Ok(None), 1), "no permission is missing");
@@ -126,7 +127,7 @@ iam.put_role_policy(RoleName='{role}', PolicyName='kit', PolicyDocument=json.dum
         group.machine = machine.into();
     }
     larger.members.clear();
-    assert_eq!(world.provider.renew_rights(&larger).await, Ok(Some(format!("IAM role {role}"))));
+    assert_eq!(world.provider.update_iam_policy(&larger).await, Ok(Some(format!("IAM role {role}"))));
     assert_eq!((renew().await, written()), (Ok(None), 5), "both types are allowed");
     // The manual addition was kept, so that it can be removed now.
     change("remove('ec2:GetConsoleOutput')");
@@ -159,8 +160,8 @@ print(iam.create_policy(PolicyName='kit-boundary', PolicyDocument=json.dumps(doc
     iam(&format!("iam.delete_role_permissions_boundary(RoleName='{role}')"));
     let mut spec = world::spec(&world);
     spec.provider.properties.insert("permissions_boundary".to_owned(), boundary.into());
-    assert_eq!(provider.renew_rights(&spec).await, Ok(Some(format!("IAM role {role}"))));
-    assert_eq!(provider.renew_rights(&spec).await, Ok(None));
+    assert_eq!(provider.update_iam_policy(&spec).await, Ok(Some(format!("IAM role {role}"))));
+    assert_eq!(provider.update_iam_policy(&spec).await, Ok(None));
     let has = by_hand(&format!(
         "iam = boto3.client('iam')\nprint(iam.get_role(RoleName='{role}')['Role']['PermissionsBoundary']['PermissionsBoundaryArn'])"
     ));

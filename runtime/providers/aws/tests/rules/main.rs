@@ -12,7 +12,7 @@ mod world;
 
 use std::sync::Arc;
 
-use kit_aws::{CODES, Meaning};
+use kit_aws::{CODES, ErrorMeaning};
 use kit_model::{
     Action, ErrorClass, Inventory, Machine, MachineId, MachineState, Outcome, Provider as _, Volume, VolumeState,
 };
@@ -85,16 +85,16 @@ async fn error_codes_have_documented_outcomes() {
     let Some((world, _turn)) = turn().await else { return };
     for (code, meaning, _) in CODES {
         let status = match meaning {
-            Meaning::Unknown => 500,
-            Meaning::Refused(ErrorClass::Throttled) => 503,
+            ErrorMeaning::Unknown => 500,
+            ErrorMeaning::Refused(ErrorClass::Throttled) => 503,
             _ => 400,
         };
         fault("StartInstances", code, status, false);
         let outcome = world.call(Action::StartMachine { machine: "i-0123456789abcdef0".into() }).await;
         match meaning {
-            Meaning::AlreadySo => assert_eq!(outcome, Outcome::Done, "{code}"),
-            Meaning::Unknown => assert!(matches!(outcome, Outcome::Unknown(_)), "{code}: {outcome:?}"),
-            Meaning::Refused(expected) => assert_eq!(class(&outcome), (*expected, *code)),
+            ErrorMeaning::AlreadySo => assert_eq!(outcome, Outcome::Done, "{code}"),
+            ErrorMeaning::Unknown => assert!(matches!(outcome, Outcome::Unknown(_)), "{code}: {outcome:?}"),
+            ErrorMeaning::Refused(expected) => assert_eq!(class(&outcome), (*expected, *code)),
         }
     }
     let sent = changes().len();
@@ -131,7 +131,7 @@ async fn repeated_calls_create_nothing_twice() {
     }
     let cluster_claim = world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     assert_eq!(cluster_claim.uid, world.uid);
-    world.provider.ready_claim(&world::spec(&world)).await.expect("ready");
+    world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
     let create_volume = world.create_volume("managers.m1");
     let create_machine = Action::CreateMachine(Arc::new(world.request("managers.m1", 1, Some(world.ip(1)))));
     for (action, call) in [(create_volume, "CreateVolume"), (create_machine, "RunInstances")] {
