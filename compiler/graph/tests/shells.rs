@@ -337,7 +337,9 @@ env >&2
 cat "$0" >&2
 "#;
     for shell in shells() {
-        let directory = directory(&format!("secrets-{shell}"));
+        // Other users must reach it, and the target directory may be in a private home.
+        let directory = std::env::temp_dir().join(format!("kit-secrets-{shell}-{}", std::process::id()));
+        std::fs::create_dir(&directory).unwrap();
         let file = directory.join("it's a secret");
         let rendered = with_a_secret(text, &file);
         put_away(rendered.secrets.as_ref().unwrap(), &file);
@@ -365,6 +367,7 @@ cat "$0" >&2
         } else {
             eprintln!("NOT TESTED: access by other users (requires root)");
         }
+        std::fs::remove_dir_all(&directory).unwrap();
     }
 }
 
