@@ -173,7 +173,7 @@ impl Machine<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::{Path, PathBuf};
+    use std::path::Path;
     use std::sync::{Arc, Mutex};
 
     use async_trait::async_trait;
@@ -310,13 +310,13 @@ mod tests {
     async fn slow_engine_is_retried_and_hung_one_is_stopped() {
         for (silent, labels, ours) in [(0, OURS, true), (1, OURS, true), (0, FORMER, false), (0, "", false)] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (paths(directory.path()), WrittenDown::default());
+            let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
             engine_at(&paths.socket, silent, labels);
             assert_eq!(machine(&paths, &services).engine_is_ours().await.unwrap(), ours, "{labels}");
             assert_eq!(services.asked(), if ours { vec![] } else { vec!["stop"] });
         }
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (paths(directory.path()), WrittenDown::default());
+        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
         engine_at(&paths.socket, usize::MAX, OURS);
         assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
         assert_eq!(services.asked(), ["stop"]);
@@ -329,7 +329,8 @@ mod tests {
     #[tokio::test]
     async fn socket_without_listener_means_no_engine() {
         let directory = tempfile::tempdir().unwrap();
-        let (paths, services) = (paths(directory.path()), WrittenDown { cannot_stop: true, ..WrittenDown::default() });
+        let (paths, services) =
+            (BootPaths::in_directory(directory.path()), WrittenDown { cannot_stop: true, ..WrittenDown::default() });
         assert!(!machine(&paths, &services).engine_is_ours().await.unwrap());
         // A socket of a Docker Engine that no longer runs.
         drop(std::os::unix::net::UnixListener::bind(&paths.socket).unwrap());
@@ -341,7 +342,7 @@ mod tests {
     async fn started_engine_must_have_the_machine_labels() {
         for (silent, labels, ours) in [(0, OURS, true), (3, OURS, true), (0, FORMER, false), (1, "", false)] {
             let directory = tempfile::tempdir().unwrap();
-            let (paths, services) = (paths(directory.path()), WrittenDown::default());
+            let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
             engine_at(&paths.socket, silent, labels);
             let started = machine(&paths, &services).start_engine().await;
             if ours {

@@ -109,6 +109,23 @@ pub struct BootPaths {
     pub program: PathBuf,
 }
 
+#[cfg(test)]
+impl BootPaths {
+    pub(crate) fn in_directory(directory: &std::path::Path) -> Self {
+        let at = |name: &str| directory.join(name);
+        Self {
+            document: at("boot.json"),
+            state: at("data"),
+            engine_config: at("daemon.json"),
+            ssh: at("ssh"),
+            units: at("units"),
+            run: at("run"),
+            socket: at("docker.sock"),
+            program: at("kitc"),
+        }
+    }
+}
+
 /// Result of a boot.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Booted {

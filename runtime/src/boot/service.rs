@@ -506,16 +506,7 @@ mod tests {
         };
         member.save(&progress).unwrap();
 
-        let paths = BootPaths {
-            document: path("boot.json"),
-            state: path("data"),
-            engine_config: path("daemon.json"),
-            ssh: path("ssh"),
-            units: path("units"),
-            run: path("run"),
-            socket: path("docker.sock"),
-            program: path("kitc"),
-        };
+        let paths = BootPaths::in_directory(directory.path());
         let is_done = || async {
             let removed = Some((Address::from("store.e3"), Generation(1)));
             let is_last = |report: &ServiceReport| report.failure.is_none() && report.removed == removed;

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use kit_model::{CallError, ClusterUid, ErrorClass, MachineId};
+use kit_model::{CallError, ClusterUid, ErrorClass, MachineId, VolumeId};
 use kit_planner::VolumeRecord;
 use kit_swarm::{Engine, ManagerEngine, run_command};
 use serde::Serialize;
@@ -173,6 +173,7 @@ impl Agent<'_> {
             (None, _) => return Err(not_enrolled()),
         };
         let is_live = |id: &MachineId| record.live_machine().is_some_and(|it| it.id(record.enrollment.ip) == *id);
+        let is_current = |id: &VolumeId| record.volume.as_ref().is_some_and(|it| it.id(record.enrollment.ip) == *id);
         match change {
             Change::Enroll(enrollment) => self.enroll(record, enrollment).await,
             Change::SetList(list) => self.set_list(record, &list).await.map_err(failed),
@@ -190,11 +191,12 @@ impl Agent<'_> {
                     self.write_json(HOST_RECORD, &record).map_err(failed)
                 }
             },
-            Change::MarkFormed => {
+            Change::MarkFormed(id) if is_current(&id) => {
                 record.volume.iter_mut().for_each(|volume| volume.formed = true);
                 self.write_json(HOST_RECORD, &record).map_err(failed)
             }
-            Change::RetireVolume => {
+            Change::MarkFormed(id) => Err(failed(format!("the host has no volume {id}"))),
+            Change::RetireVolume(id) if is_current(&id) => {
                 self.retire_volume(&mut record).await?;
                 self.write_json(HOST_RECORD, &record).map_err(failed)
             }
@@ -204,7 +206,7 @@ impl Agent<'_> {
                 run_command(&["systemctl", "reboot", "--no-block"]).await.map(drop).map_err(failed)
             }
             Change::Terminate(id) if is_live(&id) => self.terminate(record).await.map_err(failed),
-            Change::Terminate(_) => Ok(()),
+            Change::Terminate(_) | Change::RetireVolume(_) => Ok(()),
             Change::Start(id) | Change::Reboot(id) => Err(failed(format!("the host has no machine {id}"))),
             Change::StopController => self.host.stop_kit().await.map_err(failed),
             Change::Leave => {
@@ -350,4 +352,34 @@ impl Agent<'_> {
 
 fn not_enrolled() -> CallError {
     fatal("the host is not part of a cluster")
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::{Generation, Token};
+
+    use super::*;
+    use crate::ssh::host_list::tests::ip;
+    use crate::ssh::protocol::VolumeTags;
+
+    #[tokio::test]
+    async fn late_request_leaves_the_next_volume_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = BootPaths::in_directory(directory.path());
+        let agent = Agent { host: Installation { paths: &paths } };
+        let volume = |token| VolumeTags { generation: Generation(1), token: Token::new(token), formed: false };
+        let (old, new) = (volume("old"), volume("new"));
+        let (uid, enrollment) = (ClusterUid::from("u"), crate::ssh::provider::tests::enrollment("managers.m1"));
+        agent.write_json(HOST_RECORD, &HostRecord { enrollment, volume: Some(new.clone()), machine: None }).unwrap();
+        let stored = || agent.record().unwrap().unwrap().volume;
+
+        agent.change(&uid, Change::MarkFormed(old.id(ip(1)))).await.unwrap_err();
+        agent.change(&uid, Change::RetireVolume(old.id(ip(1)))).await.unwrap();
+        assert_eq!(stored(), Some(new.clone()));
+
+        agent.change(&uid, Change::MarkFormed(new.id(ip(1)))).await.unwrap();
+        assert!(stored().unwrap().formed);
+        agent.change(&uid, Change::RetireVolume(new.id(ip(1)))).await.unwrap();
+        assert_eq!(stored(), None);
+    }
 }

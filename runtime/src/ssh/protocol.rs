@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kit_graph::Value;
 use kit_model::{
     Address, BootDocument, CallError, ClusterUid, ContentHash, ErrorClass, Generation, HostProblem, MachineId, NodeId,
-    Token,
+    Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -47,9 +47,9 @@ pub(super) enum Change {
     /// Stores the list if it is newer, and lets its managers log in.
     SetList(HostList),
     CreateVolume(VolumeTags),
-    MarkFormed,
+    MarkFormed(VolumeId),
     /// Moves the Swarm state aside.
-    RetireVolume,
+    RetireVolume(VolumeId),
     CreateMachine(NewMachine),
     Start(MachineId),
     Reboot(MachineId),
@@ -134,6 +134,13 @@ impl HostRecord {
     /// Returns the machine, unless it is terminated.
     pub(super) fn live_machine(&self) -> Option<&MachineTags> {
         self.machine.as_ref().filter(|machine| !machine.is_terminated)
+    }
+}
+
+impl VolumeTags {
+    /// Returns the volume's ID on the host at `ip`: `10.0.0.11-disk-3fa2c1`. A late request does not match the next volume.
+    pub(super) fn id(&self, ip: IpAddr) -> VolumeId {
+        VolumeId::new(format!("{ip}-disk-{:.6}", ContentHash::of(&[self.token.as_str().as_bytes()])))
     }
 }
 

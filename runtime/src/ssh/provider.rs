@@ -257,8 +257,8 @@ impl SshProvider {
             Action::CreateVolume { generation, token, snapshot: None, .. } => {
                 Change::CreateVolume(VolumeTags { generation: *generation, token: token.clone(), formed: false })
             }
-            Action::MarkFormed { .. } => Change::MarkFormed,
-            Action::RetireVolume { .. } => Change::RetireVolume,
+            Action::MarkFormed { volume } => Change::MarkFormed(volume.clone()),
+            Action::RetireVolume { volume } => Change::RetireVolume(volume.clone()),
             Action::CreateMachine(request) => Change::CreateMachine(self.new_machine(request)),
             Action::StartMachine { machine } => Change::Start(machine.clone()),
             Action::TerminateMachine { machine } => Change::Terminate(machine.clone()),
@@ -301,7 +301,8 @@ fn unreachable_machine(ip: IpAddr) -> MachineId {
     MachineId::new(ip.to_string())
 }
 
-fn volume_id(ip: IpAddr) -> VolumeId {
+/// Returns the ID that represents the volume of a host that does not answer.
+fn unreachable_volume(ip: IpAddr) -> VolumeId {
     VolumeId::new(format!("{ip}-disk"))
 }
 
@@ -341,7 +342,7 @@ fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Invent
         let ownership = tags(&list.uid, host, Generation(0), &Token::new(""), ContentHash::new(""));
         let formed = is_formed && host.is_manager();
         inventory.volumes.push(Volume {
-            id: volume_id(*ip),
+            id: unreachable_volume(*ip),
             ownership: ownership.clone(),
             state: VolumeState::Unknown,
             formed,
@@ -369,7 +370,7 @@ fn add_report(inventory: &mut Inventory, uid: &ClusterUid, (ip, host): (IpAddr, 
     if let Some(volume) = &record.volume {
         let holder = record.live_machine().map(|machine| Attachment { machine: machine.id(ip), attached: true });
         inventory.volumes.push(Volume {
-            id: volume_id(ip),
+            id: volume.id(ip),
             ownership: tags(uid, host, volume.generation, &volume.token, ContentHash::new("")),
             state: holder.map_or(VolumeState::Available, VolumeState::Held),
             formed: volume.formed && host.is_manager(),
@@ -459,21 +460,21 @@ impl Provider for SshProvider {
     }
 
     async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
-        let ip = self.known_list().and_then(|list| list.hosts.into_keys().find(|ip| volume_id(*ip) == *volume));
-        let ip = ip.ok_or_else(|| error(format!("no host has the volume {volume}")))?;
-        self.change_host(ip, uid, Change::RetireVolume).await.map_err(error)
+        let is_host = |ip: &IpAddr| volume.as_str().starts_with(&format!("{ip}-disk-"));
+        let ip = self.known_list().and_then(|list| list.hosts.into_keys().find(is_host));
+        let ip = ip.ok_or_else(|| error(format!("no host that answers has the volume {volume}")))?;
+        self.change_host(ip, uid, Change::RetireVolume(volume.clone())).await.map_err(error)
     }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::ssh::host_list::tests::{ip, three_hosts};
     use crate::ssh::protocol::{Enrollment, MachineTags};
 
-    fn running(address: &str, formed: bool) -> Result<Option<Report>, String> {
-        let (generation, token) = (Generation(3), Token::new(address));
-        let enrollment = Enrollment {
+    pub(in crate::ssh) fn enrollment(address: &str) -> Enrollment {
+        Enrollment {
             cluster: "shop".to_owned(),
             uid: "u".into(),
             address: address.into(),
@@ -482,12 +483,16 @@ mod tests {
             user: "admin".to_owned(),
             port: 22,
             adopts: None,
-        };
+        }
+    }
+
+    fn running(address: &str, formed: bool) -> Result<Option<Report>, String> {
+        let (generation, token) = (Generation(3), Token::new(address));
         let volume = Some(VolumeTags { generation, token: token.clone(), formed });
         let (content, created_wall_ms) = ("c".into(), 0);
         let machine =
             MachineTags { generation, token, content, created_wall_ms, list_version: 1, is_terminated: false };
-        let record = HostRecord { enrollment, volume, machine: Some(machine) };
+        let record = HostRecord { enrollment: enrollment(address), volume, machine: Some(machine) };
         let host_keys = Vec::new();
         Ok(Some(Report { record, list_version: 1, is_started: true, problem: None, host_keys, manager_key: None }))
     }
