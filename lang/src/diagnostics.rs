@@ -135,6 +135,10 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
         Problem::UnterminatedScript => {
             new(codes::UNTERMINATED_STRING, "the script is not closed: expected `\"\"\"`".to_owned())
         }
+        Problem::MultilineString if own.starts_with("<<") => {
+            new(codes::UNTERMINATED_STRING, "heredocs are not supported".to_owned())
+                .with_help("use sh\"\"\"…\"\"\" for a script, or `\\n` for a line break in a string")
+        }
         Problem::MultilineString => new(codes::UNTERMINATED_STRING, "a string cannot span lines".to_owned())
             .with_help("use `\\n` for a line break, or sh\"\"\"…\"\"\" for a script"),
         Problem::BadEscape => new(codes::BAD_ESCAPE, format!("unknown escape sequence {}", quoted(own)))

@@ -96,7 +96,7 @@ const CASES: &[(&str, &[&str])] = &[
     ),
     (
         "let a = <<EOF\nmany\nlines\nEOF\nlet b = 1",
-        &["1:9 a string cannot span lines (use `\\n` for a line break, or sh\"\"\"…\"\"\" for a script)"],
+        &["1:9 heredocs are not supported (use sh\"\"\"…\"\"\" for a script, or `\\n` for a line break in a string)"],
     ),
     ("let a = 'x'", &["1:9 expected a value, found `'` (strings have double quotes)"]),
     ("let a = b and c", &["1:11 expected a new line, found `and` (use `&&`)"]),

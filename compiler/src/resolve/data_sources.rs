@@ -85,8 +85,9 @@ impl Resolver<'_> {
             Some((*module, index))
         });
         let Some((module, index)) = declared else {
-            // The module of the same name is reported if it is not found or not used.
-            let is_reported = matches!(self.by_name.get(&root), Some(Binding::Module(None, _)));
+            // The module of the same name has an error of its own: it is not found, or its `use` cannot be parsed.
+            let is_reported = matches!(self.by_name.get(&root), Some(Binding::Module(None, _)))
+                || self.errors.may_declare(first.text());
             if !is_reported && self.undefined.insert(root) {
                 let program = &*self.program;
                 let known = modules.iter().flat_map(|module| &program.module(*module).metadata);
