@@ -60,7 +60,7 @@ pub(crate) struct Apply {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
@@ -116,7 +116,7 @@ impl Apply {
     pub(crate) fn of_file(file: PathBuf, yes: bool) -> Self {
         Self {
             file: Some(file),
-            given: InputArgs::default(),
+            input_args: InputArgs::default(),
             cluster_args: ClusterArgs::default(),
             keep: RefreshArgs::default(),
             yes,
@@ -138,7 +138,7 @@ impl Apply {
         let listener = self.listen.bind();
         let Some(file) = self.file.clone() else { return self.watch_here(or_none(listener)) };
         let listener = listener?;
-        let input = Input::new(file, self.given.clone());
+        let input = Input::new(file, self.input_args.clone());
         let compiled = input.for_cluster(&self.cluster_args, &self.keep, console)?;
         let revision = Revision::of(&compiled.graph)?;
         if let Some(pace) = self.pace {
@@ -210,7 +210,7 @@ impl Apply {
         }
         let engine = remote::engine_of_this_machine()?;
         block_on(async {
-            let mut told = false;
+            let mut reported = false;
             let (backend, graph) = loop {
                 let directory = kit_runtime::MANAGER_DIRECTORY;
                 let engine = engine.clone();
@@ -218,10 +218,10 @@ impl Apply {
                     Ok(found) => break found,
                     // A new machine has not joined the Swarm yet.
                     Err(error) if error.code == kit_runtime::codes::NO_MANAGER_ANSWERS => {
-                        if !told {
+                        if !reported {
                             let _ = writeln!(std::io::stderr(), "waiting for the Swarm: {}", error.in_one_line());
                         }
-                        told = true;
+                        reported = true;
                     }
                     Err(error) => return Err(error.into()),
                 }
@@ -259,7 +259,7 @@ impl Apply {
             }
             over = watch_exit::until_over(operator, spec) => {
                 hosted.stop().await;
-                watch_exit::say(operator, &over);
+                watch_exit::print_notice(operator, &over);
                 Ok(Exit::Fine)
             }
             // The service manager starts the new version.
@@ -422,7 +422,7 @@ impl Apply {
                 let ended = tokio::select! {
                     ended = self.watch_on(&mut hosted, &operator) => ended,
                     over = watch_exit::until_over(&operator, &spec) => {
-                        watch_exit::say(&operator, &over);
+                        watch_exit::print_notice(&operator, &over);
                         Ok(())
                     }
                 };
@@ -434,7 +434,7 @@ impl Apply {
                 // The controllers run on the managers. This process only serves the status page.
                 tokio::select! {
                     () = interrupt::received() => {}
-                    over = watch_exit::until_over(&operator, &spec) => watch_exit::say(&operator, &over),
+                    over = watch_exit::until_over(&operator, &spec) => watch_exit::print_notice(&operator, &over),
                 }
                 return Ok(Exit::Fine);
             }

@@ -49,7 +49,7 @@ pub(crate) struct Check {
     fix: bool,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 
     /// Also check the syntax of shell scripts in the files (sh -n)
     #[arg(long)]
@@ -111,7 +111,7 @@ impl Check {
                 let root = self.tests(&file, path, Some(text), &mut findings);
                 return (findings, root);
             }
-            let root = findings.sources.add(files::shown(path), text);
+            let root = findings.sources.add(files::display_path(path), text);
             crate::compile::load_modules(path, root, &mut findings);
             self.judge(root, &mut findings);
             (findings, root)
@@ -128,14 +128,14 @@ impl Check {
             let found = shell_check::scripts_of(&mut findings.sources);
             findings.diagnostics.extend(found);
         }
-        if !findings.has_errors() && !self.given.is_empty() {
+        if !findings.has_errors() && !self.input_args.is_empty() {
             self.check_with_inputs(root, findings);
         }
     }
 
     /// Repeats the check with the given parameters. Missing parameters are not an error here.
     fn check_with_inputs(&self, root: SourceId, findings: &mut Findings) {
-        let (inputs, wrong) = self.given.read(&mut findings.sources);
+        let (inputs, wrong) = self.input_args.read(&mut findings.sources);
         findings.diagnostics.extend(wrong);
         let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
         let known = findings.diagnostics.len();
@@ -177,12 +177,12 @@ fn remove_duplicates(all: &mut [Findings]) {
     if all.len() < 2 {
         return;
     }
-    let mut said: BTreeSet<(String, u32, u32, &str, String)> = BTreeSet::new();
+    let mut reported: BTreeSet<(String, u32, u32, &str, String)> = BTreeSet::new();
     for Findings { sources, diagnostics, .. } in all {
         diagnostics.retain(|found| {
             let Some(source) = sources.get(found.span.source) else { return true };
             let location = (source.name.clone(), found.span.start, found.span.end);
-            said.insert((location.0, location.1, location.2, found.code.as_str(), found.message.clone()))
+            reported.insert((location.0, location.1, location.2, found.code.as_str(), found.message.clone()))
         });
     }
 }

@@ -67,7 +67,7 @@ pub(crate) struct AnyCluster {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
@@ -279,8 +279,8 @@ impl ClusterArgs {
     }
 
     /// Fails if this machine cannot run clusters on `provider`.
-    pub(crate) fn serve(&self, provider: &str) -> Result<(), Failure> {
-        match kit_runtime::serve(provider) {
+    pub(crate) fn check_provider(&self, provider: &str) -> Result<(), Failure> {
+        match kit_runtime::check_provider(provider) {
             Ok(()) if kit_runtime::is_simulated(provider) => self.check_no_via(),
             // Connect now: the committed revision is read through the manager.
             Ok(()) => self.manager().map(|_| ()),
@@ -310,7 +310,7 @@ impl ClusterArgs {
         let (there, name) = (operator.backend.cluster(), &cluster.name);
         // This machine may run the machines of one cluster and be a manager of another one.
         let by_chance =
-            self.via.is_none() && kit_runtime::serve(provider).is_ok() && !Path::new(BOOT_DOCUMENT).exists();
+            self.via.is_none() && kit_runtime::check_provider(provider).is_ok() && !Path::new(BOOT_DOCUMENT).exists();
         if there != name && by_chance {
             return Ok(None);
         }
@@ -344,7 +344,7 @@ impl ClusterArgs {
     pub(crate) fn complete(&self, command: &str, cluster: &str, file: Option<&Path>) -> String {
         let has_name = command.contains("FILE");
         let quoted = |path: &Path| {
-            let path = files::shown(path);
+            let path = files::display_path(path);
             shlex::try_quote(&path).map_or_else(|_| path.clone(), |quoted| quoted.into_owned())
         };
         let file = file.filter(|file| *file != Path::new(files::STANDARD_INPUT));
@@ -410,7 +410,7 @@ impl AnyCluster {
             }
             Some(name) => never_applied(name),
             None => {
-                let file = self.file.as_deref().map(files::shown).unwrap_or_default();
+                let file = self.file.as_deref().map(files::display_path).unwrap_or_default();
                 let why = format!("the cluster name in `{file}` cannot be determined");
                 Failure::new(Code(kit_runtime::codes::NO_CLUSTER), why).with_help(
                     "add --cluster NAME, or give the parameters that the name depends on; `kitc check FILE` shows errors",
@@ -436,13 +436,17 @@ impl AnyCluster {
 
     /// Returns the file with its inputs. None if no file was given.
     fn input(&self) -> Option<Input> {
-        Some(Input::new(self.file.clone()?, self.given.clone()))
+        Some(Input::new(self.file.clone()?, self.input_args.clone()))
     }
 
     /// Returns the committed revision of the cluster, or else that of the file.
-    pub(crate) fn asked(&self, operator: &Operator, console: &mut Console) -> Result<Asked, Failure> {
+    pub(crate) fn desired_revision(
+        &self,
+        operator: &Operator,
+        console: &mut Console,
+    ) -> Result<DesiredRevision, Failure> {
         if let Some((_, graph)) = block_on(async { Ok(operator.last_known_graph().await) })? {
-            return Ok(Asked { revision: Revision::of(&graph)?, graph, is_committed: true });
+            return Ok(DesiredRevision { revision: Revision::of(&graph)?, graph, is_committed: true });
         }
         let Some(file) = self.input() else {
             let why = format!("this machine does not know the committed revision of {}", operator.backend.cluster());
@@ -450,17 +454,17 @@ impl AnyCluster {
                 .with_help("add the cluster's file to the command"));
         };
         let graph = file.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
-        Ok(Asked { revision: Revision::of(&graph)?, graph, is_committed: false })
+        Ok(DesiredRevision { revision: Revision::of(&graph)?, graph, is_committed: false })
     }
 
     /// Registers the cluster on this machine, as `kitc apply` does.
-    pub(crate) fn remember(&self, asked: &Asked) -> Result<(), Failure> {
-        self.cluster_args.make(&asked.graph).map(|_| ())
+    pub(crate) fn remember(&self, desired_revision: &DesiredRevision) -> Result<(), Failure> {
+        self.cluster_args.make(&desired_revision.graph).map(|_| ())
     }
 }
 
 /// Desired revision of a cluster.
-pub(crate) struct Asked {
+pub(crate) struct DesiredRevision {
     pub(crate) revision: Revision,
     graph: Graph,
     /// True if it is the last known committed revision, false if it comes from the file.

@@ -92,7 +92,7 @@ pub(crate) enum ValueFrom {
 impl ParameterSource {
     /// Returns the parameter with its source. `committed` is the revision that values were kept from.
     pub(crate) fn new(parameter: ParameterValue, committed: Option<&Committed>) -> ParameterSource {
-        let from = match (parameter.given, committed) {
+        let from = match (parameter.source, committed) {
             (None, _) => ValueFrom::Default,
             (Some(InputSource::Revision), Some(committed)) => ValueFrom::Revision(committed.revision.clone()),
             (Some(_), _) => ValueFrom::Given,

@@ -17,10 +17,10 @@ use serde::Serialize;
 use crate::cluster::ClusterArgs;
 use crate::committed::{CompiledForCluster, ParameterSource, RefreshArgs};
 use crate::console::Console;
-use crate::data_sources::{Asked, DataSourceResolver, PLACEHOLDER};
+use crate::data_sources::{AnswerOrigin, DataSourceResolver, PLACEHOLDER};
 use crate::exit::Exit;
 use crate::failure::{CodedFailure, Failure};
-use crate::files::{STANDARD_INPUT, shown};
+use crate::files::{STANDARD_INPUT, display_path};
 use crate::findings::Findings;
 use crate::formats::DiagnosticArgs;
 use crate::inputs::InputArgs;
@@ -59,13 +59,13 @@ pub(crate) struct Input {
     file: PathBuf,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 }
 
 impl Input {
     /// Combines a file with its inputs.
-    pub(crate) fn new(file: PathBuf, given: InputArgs) -> Input {
-        Input { file, given }
+    pub(crate) fn new(file: PathBuf, input_args: InputArgs) -> Input {
+        Input { file, input_args }
     }
 
     /// Returns the path of the file.
@@ -81,7 +81,10 @@ impl Input {
 
     /// Compiles the file without a network. Also returns the source of each data source's answer; those that need a network get
     /// placeholders.
-    pub(crate) fn offline_graph(&self, console: &mut Console) -> Result<(Graph, BTreeMap<String, Asked>), Failure> {
+    pub(crate) fn offline_graph(
+        &self,
+        console: &mut Console,
+    ) -> Result<(Graph, BTreeMap<String, AnswerOrigin>), Failure> {
         let mut resolver = DataSourceResolver::new(&self.file, &cluster::default_state_directory()).offline();
         let graph = self.built(&mut resolver, console)?.graph;
         let asked = resolver.into_origins();
@@ -105,9 +108,9 @@ impl Input {
         let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
         let schema: serde_json::Value = schema.unwrap_or_default();
         let (mut asked, mut recorded) = (Vec::new(), kit_graph::Properties::new());
-        for ParameterValue { name, value, given } in parameters {
+        for ParameterValue { name, value, source: given } in parameters {
             let compile = |text: &str| {
-                let other = Input::new(self.file.clone(), self.given.clone().with(&name, text));
+                let other = Input::new(self.file.clone(), self.input_args.clone().with(&name, text));
                 let mut resolver = resolver().offline().keeping(String::new(), graph.lookups.clone());
                 Some(other.compile(&mut Findings::default(), &mut resolver)?.graph)
             };
@@ -187,7 +190,7 @@ impl Input {
         findings: &mut Findings,
     ) -> Result<Option<CompiledForCluster>, Failure> {
         if let Some(provider) = self.provider() {
-            cluster_args.serve(&provider)?;
+            cluster_args.check_provider(&provider)?;
         }
         let Some((root, mut inputs)) = self.read(findings) else { return Ok(None) };
         let mut resolver = DataSourceResolver::new(&self.file, cluster_args.clusters());
@@ -197,9 +200,9 @@ impl Input {
             if !keep.refresh {
                 resolver = resolver.keeping(committed.label(), committed.graph.lookups.clone());
             }
-            let parameters = committed.graph.parameters().filter(|_| !self.given.replaces_all());
+            let parameters = committed.graph.parameters().filter(|_| !self.input_args.replaces_all());
             for (name, value) in parameters.into_iter().flatten().filter(|(name, _)| !keep.unset.contains(name)) {
-                let text = inputs.keep(&mut findings.sources, &committed.label(), name, value.clone());
+                let text = inputs.add_committed(&mut findings.sources, &committed.label(), name, value.clone());
                 kept.extend(text.map(|text| (text, name)));
             }
         }
@@ -228,7 +231,7 @@ impl Input {
             formats::show(&findings, console);
             return Err(Failure::Reported);
         };
-        let (inputs, _) = self.given.read(&mut findings.sources);
+        let (inputs, _) = self.input_args.read(&mut findings.sources);
         Ok(identify(
             root,
             &inputs,
@@ -303,7 +306,7 @@ impl Input {
     /// Reads the file and its inputs. None if either has errors.
     fn read(&self, findings: &mut Findings) -> Option<(SourceId, Inputs)> {
         let root = load_program(&self.file, findings);
-        let (inputs, wrong) = self.given.read(&mut findings.sources);
+        let (inputs, wrong) = self.input_args.read(&mut findings.sources);
         findings.diagnostics.extend(wrong);
         let root = root?;
         if findings.has_errors() {
@@ -328,9 +331,9 @@ impl Input {
             match kit_compiler::compile(&mut findings.sources, root, &inputs) {
                 Step::Done(compiled) => {
                     findings.diagnostics.extend(compiled.warnings);
-                    if let Some(path) = self.given.snapshot() {
+                    if let Some(path) = self.input_args.snapshot() {
                         let at = inputs.snapshot_asked_at().map(str::to_owned);
-                        resolver.answered_by(compiled.graph.lookups.keys(), &shown(path), at);
+                        resolver.answered_by(compiled.graph.lookups.keys(), &display_path(path), at);
                     }
                     let Compiled { graph, bytes, secrets, parameters, .. } = *compiled;
                     return Some(Built { graph, bytes, secrets, parameters, root });
@@ -488,7 +491,7 @@ impl Compile {
 
 /// Reads a file into `sources`. Also returns an error if the file, or a part of it, could not be read.
 pub(crate) fn load(path: &Path, sources: &mut Sources) -> (SourceId, Option<Diagnostic>) {
-    let name = if path == Path::new(STANDARD_INPUT) { "<stdin>".to_owned() } else { shown(path) };
+    let name = if path == Path::new(STANDARD_INPUT) { "<stdin>".to_owned() } else { display_path(path) };
     // ID of the source that is added below.
     let next = sources.next_id();
     let (text, found) = match read(path) {
@@ -525,7 +528,7 @@ pub(crate) fn load_tests(
     let (tested, unreadable) = load(file, &mut findings.sources);
     if let Some(unreadable) = unreadable {
         let is_missing = unreadable.code == codes::NOT_FOUND;
-        let alone = || kit_loader::tested_file_missing(&shown(tests), &shown(file), unreadable.span);
+        let alone = || kit_loader::tested_file_missing(&display_path(tests), &display_path(file), unreadable.span);
         findings.diagnostics.push(if is_missing { alone() } else { unreadable });
         return (findings.sources.next_id(), None);
     }
@@ -540,12 +543,12 @@ pub(crate) fn load_tests(
             findings.sources.get(alone).map_or_else(String::new, |source| source.text.clone())
         }
     };
-    let (joined, found) = Joined::new(&mut findings.sources, &shown(tests), &text, tested);
+    let (joined, found) = Joined::new(&mut findings.sources, &display_path(tests), &text, tested);
     let is_whole = !found.has_errors();
     findings.add(found);
     if is_whole {
         load_modules(file, joined.root, findings);
-        joined.told(&mut findings.diagnostics);
+        joined.map_diagnostics(&mut findings.diagnostics);
     }
     (joined.root, is_whole.then_some(joined))
 }
@@ -578,7 +581,7 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
     let file = File::open(path).map_err(|error| unreadable(path, &error))?;
     let metadata = file.metadata().map_err(|error| unreadable(path, &error))?;
     if metadata.is_dir() {
-        return Err(CodedFailure::new(codes::IS_DIRECTORY, format!("`{}` is a directory", shown(path)))
+        return Err(CodedFailure::new(codes::IS_DIRECTORY, format!("`{}` is a directory", display_path(path)))
             .with_help("list the files, for example `*.kit`"));
     }
     bytes.reserve_exact(usize::try_from(metadata.len().min(limit)).unwrap_or(0));
@@ -589,13 +592,13 @@ fn read(path: &Path) -> Result<Vec<u8>, CodedFailure> {
 fn unreadable(path: &Path, error: &io::Error) -> CodedFailure {
     match error.kind() {
         io::ErrorKind::NotFound => {
-            let failure = CodedFailure::new(codes::NOT_FOUND, format!("there is no file `{}`", shown(path)));
+            let failure = CodedFailure::new(codes::NOT_FOUND, format!("there is no file `{}`", display_path(path)));
             match nearest(path) {
-                Some(found) => failure.with_help(format!("did you mean `{}`?", shown(&found))),
+                Some(found) => failure.with_help(format!("did you mean `{}`?", display_path(&found))),
                 None => failure,
             }
         }
-        _ => CodedFailure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", shown(path))),
+        _ => CodedFailure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", display_path(path))),
     }
 }
 

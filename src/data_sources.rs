@@ -7,7 +7,7 @@ use std::sync::Arc;
 use kit_compiler::{Answer, Lookup, ParamValue};
 use kit_graph::Value;
 use kit_lang::Diagnostic;
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource, MetadataValue};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 use kit_runtime::VarsSource;
 use kit_sim::SimSource;
 
@@ -33,7 +33,7 @@ enum Unknown {
 
 /// Origin of an answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Asked {
+pub(crate) struct AnswerOrigin {
     /// Name of the source.
     pub(crate) by: String,
     /// Time of the answer, if known.
@@ -52,7 +52,7 @@ pub(crate) struct DataSourceResolver {
     unknown: Unknown,
     /// Committed revision and its answers, which are not queried again.
     fixed: (String, BTreeMap<String, Value>),
-    asked: BTreeMap<String, Asked>,
+    origins: BTreeMap<String, AnswerOrigin>,
 }
 
 impl DataSourceResolver {
@@ -73,7 +73,7 @@ impl DataSourceResolver {
             ],
             unknown: Unknown::Refused,
             fixed: (String::new(), BTreeMap::new()),
-            asked: BTreeMap::new(),
+            origins: BTreeMap::new(),
         }
     }
 
@@ -90,13 +90,13 @@ impl DataSourceResolver {
 
     /// Records that a snapshot contains these answers.
     pub(crate) fn answered_by<'k>(&mut self, keys: impl Iterator<Item = &'k String>, file: &str, at: Option<String>) {
-        let asked = Asked { by: file.to_owned(), at };
-        self.asked.extend(keys.map(|key| (key.clone(), asked.clone())));
+        let asked = AnswerOrigin { by: file.to_owned(), at };
+        self.origins.extend(keys.map(|key| (key.clone(), asked.clone())));
     }
 
     /// Returns the origin of each answer.
-    pub(crate) fn into_origins(self) -> BTreeMap<String, Asked> {
-        self.asked
+    pub(crate) fn into_origins(self) -> BTreeMap<String, AnswerOrigin> {
+        self.origins
     }
 
     /// Queries a round of data sources.
@@ -144,7 +144,7 @@ impl DataSourceResolver {
     }
 
     fn note(&mut self, lookup: &Lookup, by: &str, at: Option<String>) {
-        self.asked.insert(lookup.key.clone(), Asked { by: by.to_owned(), at });
+        self.origins.insert(lookup.key.clone(), AnswerOrigin { by: by.to_owned(), at });
     }
 
     fn source(&self, lookup: &Lookup) -> Option<Arc<dyn MetadataSource>> {
@@ -153,8 +153,8 @@ impl DataSourceResolver {
     }
 }
 
-fn question(lookup: &Lookup) -> MetadataQuestion {
-    MetadataQuestion {
+fn question(lookup: &Lookup) -> MetadataQuery {
+    MetadataQuery {
         path: lookup.path.split_once('.').map_or("", |(_, path)| path).to_owned(),
         arguments: lookup.args.clone(),
         provider: lookup.provider.clone(),
@@ -179,13 +179,13 @@ fn read(lookup: &Lookup, asked: Result<MetadataAnswer, MetadataError>) -> Result
         Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) if lookup.optional => {
             Ok(Answer { by: why, ..Answer::from(Value::Null) })
         }
-        Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) => Err(failed(why, how_to_have(lookup))),
+        Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) => Err(failed(why, suggested_fix(lookup))),
         Err(error) => Err(failed(error.why, error.help)),
     }
 }
 
 /// Returns the suggested fix for a missing value, if the file itself declares the data source.
-fn how_to_have(lookup: &Lookup) -> Option<String> {
+fn suggested_fix(lookup: &Lookup) -> Option<String> {
     let (root, path) = lookup.path.split_once('.')?;
     let set = match (root, &lookup.cluster) {
         ("env" | "file" | "http" | "terraform", _) => String::new(),

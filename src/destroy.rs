@@ -48,8 +48,8 @@ impl Destroy {
                 format!("the cluster is {name}, but --yes names {}", printable(other)),
             ));
         }
-        let asked = self.cluster.asked(&operator, console)?;
-        let spec = &asked.revision.spec;
+        let desired_revision = self.cluster.desired_revision(&operator, console)?;
+        let spec = &desired_revision.revision.spec;
         let volumes: BTreeSet<VolumeId> = self.volumes.iter().map(|id| VolumeId::from(id.as_str())).collect();
         let planned = block_on(async { Ok(operator.plan_destruction(spec, &volumes).await?) })?;
         write(name, &planned, console)?;

@@ -51,7 +51,7 @@ impl Doc {
             findings.diagnostics.extend(unreadable);
             let parsed = findings.sources.parse(source);
             findings.diagnostics.extend(parsed.diagnostics(source));
-            modules.push(Module::of(&files::shown(path), &parsed.file()));
+            modules.push(Module::of(&files::display_path(path), &parsed.file()));
         }
         if findings.has_errors() {
             formats::show(&findings, console);
@@ -65,7 +65,7 @@ impl Doc {
             );
         }
         let title = match (self.files.first(), self.std) {
-            (Some(first), _) => files::shown(first),
+            (Some(first), _) => files::display_path(first),
             (None, true) => "Kit standard library".to_owned(),
             (None, false) => "Kit codes".to_owned(),
         };

@@ -57,12 +57,12 @@ impl Events {
             return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why.to_owned())
                 .with_help("connect through a manager: kitc events --via ssh://USER@MANAGER"));
         }
-        let brought = if elsewhere { Some(CopiedFiles::place().map_err(unreadable_events)?) } else { None };
+        let brought = if elsewhere { Some(CopiedFiles::create().map_err(unreadable_events)?) } else { None };
         let mut reader = match &brought {
             Some(brought) => EventReader::of(brought.members()),
             None => EventReader::new(&*operator.backend),
         };
-        let mut news = || -> Result<Vec<EventRecord>, Failure> {
+        let mut new_events = || -> Result<Vec<EventRecord>, Failure> {
             if let Some(brought) = &brought {
                 let outcome = block_on(async {
                     let brings = async {
@@ -81,9 +81,9 @@ impl Events {
                     return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why));
                 }
             }
-            Ok(reader.news()?)
+            Ok(reader.new_events()?)
         };
-        let mut events = news()?;
+        let mut events = new_events()?;
         if let Some(last) = self.last {
             events.drain(..events.len().saturating_sub(last));
         }
@@ -113,7 +113,7 @@ impl Events {
             if ended {
                 return Ok(Exit::Fine);
             }
-            events = news()?;
+            events = new_events()?;
         }
     }
 }

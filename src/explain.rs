@@ -10,7 +10,7 @@ use kit_graph::{Explained, Graph, OriginKind, Population, Value};
 use crate::codes;
 use crate::compile::{Declared, Input};
 use crate::console::Console;
-use crate::data_sources::Asked;
+use crate::data_sources::AnswerOrigin;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::inputs::InputArgs;
@@ -33,7 +33,7 @@ pub(crate) struct Explain {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 }
 
 impl Explain {
@@ -42,7 +42,7 @@ impl Explain {
         match (self.subject, self.file) {
             (None, _) => list(console),
             (Some(code), None) => page(&code, console),
-            (Some(address), Some(file)) => values(&address, Input::new(file, self.given), console),
+            (Some(address), Some(file)) => values(&address, Input::new(file, self.input_args), console),
         }
     }
 }
@@ -199,7 +199,7 @@ fn shown(value: &Value) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }
 
-fn why(explained: &Explained, asked: &BTreeMap<String, Asked>) -> String {
+fn why(explained: &Explained, asked: &BTreeMap<String, AnswerOrigin>) -> String {
     let Some(origin) = &explained.origin else { return String::new() };
     let location = format!("{}:{}:{}", origin.file, origin.line, origin.column);
     match &origin.kind {

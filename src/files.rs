@@ -12,7 +12,7 @@ use crate::printable::printable;
 pub(crate) const STANDARD_INPUT: &str = "-";
 
 /// Formats a path for messages.
-pub(crate) fn shown(path: &Path) -> String {
+pub(crate) fn display_path(path: &Path) -> String {
     printable(&path.to_string_lossy()).into_owned()
 }
 
@@ -25,7 +25,9 @@ pub(crate) fn is_private(path: &Path) -> bool {
 /// Writes a file atomically. Keeps the permissions of an existing file, and follows symbolic links.
 pub(crate) fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     let result = replace(path, bytes);
-    result.map_err(|error| Failure::new(codes::NOT_WRITTEN, format!("`{}` cannot be written: {error}", shown(path))))
+    result.map_err(|error| {
+        Failure::new(codes::NOT_WRITTEN, format!("`{}` cannot be written: {error}", display_path(path)))
+    })
 }
 
 /// Creates a file atomically. Fails if it already exists.
@@ -42,7 +44,7 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     };
     write().map_err(|error| match error.kind() {
         io::ErrorKind::AlreadyExists => crate::init::exists(path),
-        _ => Failure::new(codes::NOT_WRITTEN, format!("`{}` cannot be written: {error}", shown(path))),
+        _ => Failure::new(codes::NOT_WRITTEN, format!("`{}` cannot be written: {error}", display_path(path))),
     })
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn files_of(named: &[PathBuf], keep: impl Fn(&Path) -> bool) -> Resul
         }
         let found = below(path)?;
         if found.is_empty() {
-            let what = format!("directory `{}` contains no `.kit` files", files::shown(path));
+            let what = format!("directory `{}` contains no `.kit` files", files::display_path(path));
             return Err(
                 Failure::new(codes::NOTHING_THERE, what).with_help("name the directory or the files of your clusters")
             );
@@ -37,15 +37,15 @@ pub(crate) fn files_of(named: &[PathBuf], keep: impl Fn(&Path) -> bool) -> Resul
 pub(crate) fn below(directory: &Path) -> Result<BTreeSet<PathBuf>, Failure> {
     let mut found = BTreeSet::new();
     let mut left = MAX_FILES;
-    look(directory, 0, &mut left, &mut found).map_err(|what| {
+    walk(directory, 0, &mut left, &mut found).map_err(|what| {
         Failure::new(codes::TOO_MANY_FILES, what).with_help("name smaller directories, or the files")
     })?;
     Ok(found)
 }
 
-fn look(directory: &Path, depth: usize, left: &mut usize, found: &mut BTreeSet<PathBuf>) -> Result<(), String> {
+fn walk(directory: &Path, depth: usize, left: &mut usize, found: &mut BTreeSet<PathBuf>) -> Result<(), String> {
     let entries = fs::read_dir(directory)
-        .map_err(|error| format!("the directory `{}` cannot be read: {error}", files::shown(directory)))?;
+        .map_err(|error| format!("the directory `{}` cannot be read: {error}", files::display_path(directory)))?;
     for entry in entries.flatten() {
         *left = left.checked_sub(1).ok_or_else(|| format!("the directories contain more than {MAX_FILES} files"))?;
         let name = entry.file_name();
@@ -58,9 +58,9 @@ fn look(directory: &Path, depth: usize, left: &mut usize, found: &mut BTreeSet<P
         let Ok(kind) = entry.file_type() else { continue };
         if kind.is_dir() {
             if depth == MAX_DEPTH {
-                return Err(format!("`{}` is more than {MAX_DEPTH} directories deep", files::shown(&path)));
+                return Err(format!("`{}` is more than {MAX_DEPTH} directories deep", files::display_path(&path)));
             }
-            look(&path, depth + 1, left, found)?;
+            walk(&path, depth + 1, left, found)?;
         } else if name.ends_with(".kit") && (kind.is_file() || leads_to_no_directory(&path)) {
             found.insert(path);
         }

@@ -73,8 +73,8 @@ pub(crate) fn fix(mut text: String, mut check: impl FnMut(&str) -> (Findings, So
 /// Fixes of undefined names must remove one error each.
 fn helps(before: (&Findings, SourceId), after: (&Findings, SourceId), tried: &[(&Diagnostic, &[Edit])]) -> bool {
     let of_text = tried.iter().all(|(found, _)| is_unread(found, before.1));
-    let of_things = tried.iter().any(|(found, _)| found.code.as_str() == UNDEFINED);
-    let gone = if of_things { tried.len() } else { 0 };
+    let has_undefined = tried.iter().any(|(found, _)| found.code.as_str() == UNDEFINED);
+    let gone = if has_undefined { tried.len() } else { 0 };
     unread(after.0, after.1) <= unread(before.0, before.1) && (of_text || after.0.errors() + gone <= before.0.errors())
 }
 
@@ -114,11 +114,11 @@ fn chosen_of<'f>(
     findings: &'f Findings,
     root: SourceId,
     no_help: &BTreeSet<String>,
-    is_meant: impl Fn(&Diagnostic) -> bool,
+    is_selected: impl Fn(&Diagnostic) -> bool,
 ) -> Vec<(&'f Diagnostic, &'f [Edit])> {
     let mut taken: Vec<(u32, u32)> = Vec::new();
     let mut chosen = Vec::new();
-    for diagnostic in findings.diagnostics.iter().filter(|found| is_meant(found)) {
+    for diagnostic in findings.diagnostics.iter().filter(|found| is_selected(found)) {
         let Some(fix) = diagnostic.fix.as_ref().filter(|fix| fix.safe && !fix.edits.is_empty()) else { continue };
         if no_help.contains(&line(findings, diagnostic, &fix.edits)) {
             continue;
@@ -175,7 +175,8 @@ impl Fixed {
             let _ = writeln!(console.err(), "{}", printable(line));
         }
         // An error on standard error does not change the result.
-        let _ = writeln!(console.err(), "{}: {} applied\n", files::shown(path), counted(self.lines.len(), "change"));
+        let _ =
+            writeln!(console.err(), "{}: {} applied\n", files::display_path(path), counted(self.lines.len(), "change"));
         Ok(())
     }
 }

@@ -28,7 +28,7 @@ pub(crate) struct Iam {
 
     /// With --of importer: the resources to adopt, as for `kitc import aws`
     #[arg(value_name = "ADDRESS=ID", value_parser = adoption, conflicts_with = "apply")]
-    things: Vec<(Address, String)>,
+    resources: Vec<(Address, String)>,
 
     /// Policy to print: operator, administrator, managers or importer
     #[arg(long, value_name = "WHO", value_enum, default_value_t, hide_possible_values = true)]
@@ -71,7 +71,7 @@ impl Iam {
             writeln!(console.out(), "{line}")?;
             return Ok(Exit::Fine);
         }
-        if (self.of == Principal::Importer) == self.things.is_empty() {
+        if (self.of == Principal::Importer) == self.resources.is_empty() {
             let why = "--of importer needs the resources to adopt, and other policies take none";
             return Err(refused(why.to_owned()).with_help("kitc iam FILE --of importer net.vpc=vpc-0123"));
         }
@@ -79,7 +79,7 @@ impl Iam {
             Principal::Operator => kit_aws::of_operator(&graph),
             Principal::Administrator => kit_aws::of_administrator(&spec),
             Principal::Managers => kit_aws::of_managers(&spec),
-            Principal::Importer => kit_aws::of_importer(&spec, &self.things).map_err(refused)?,
+            Principal::Importer => kit_aws::of_importer(&spec, &self.resources).map_err(refused)?,
         };
         writeln!(console.out(), "{policy:#}")?;
         Ok(Exit::Fine)
@@ -88,7 +88,7 @@ impl Iam {
     /// Reports that this build does not support EC2.
     #[cfg(not(feature = "aws"))]
     pub(crate) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
-        let Self { input: _, things: _, of: _, apply: _ } = self;
+        let Self { input: _, resources: _, of: _, apply: _ } = self;
         let why = kit_runtime::BUILT_WITHOUT_EC2;
         Err(Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why))
     }

@@ -109,7 +109,7 @@ impl Init {
             return Ok(Exit::Fine);
         }
         files::write_new(&self.file, text.as_bytes())?;
-        let shown = files::shown(&self.file);
+        let shown = files::display_path(&self.file);
         let given: String =
             required_parameters(&findings.sources, root).iter().map(|name| format!(" --set {name}=…")).collect();
         let file = shlex::try_quote(&shown).map_or_else(|_| shown.clone(), |quoted| quoted.into_owned());
@@ -121,7 +121,7 @@ impl Init {
     fn new_file(&self, template: Template, name: Option<&str>) -> NewFile {
         let text = named(template.text(), name);
         let mut findings = Findings::default();
-        let root = findings.sources.add(files::shown(&self.file), text.as_str());
+        let root = findings.sources.add(files::display_path(&self.file), text.as_str());
         let found = kit_compiler::check(&mut findings.sources, root);
         findings.diagnostics.extend(found.diagnostics);
         NewFile { text, findings, root }
@@ -166,7 +166,7 @@ const MAX_PROMPTS: u32 = 3;
 
 /// Returns the error for a file that already exists.
 pub(crate) fn exists(file: &std::path::Path) -> Failure {
-    Failure::new(codes::FILE_EXISTS, format!("`{}` already exists and was not changed", files::shown(file)))
+    Failure::new(codes::FILE_EXISTS, format!("`{}` already exists and was not changed", files::display_path(file)))
         .with_help("choose another name: kitc init other.kit")
 }
 

@@ -78,7 +78,7 @@ impl Lock {
                 std::fs::create_dir_all(directory).map_err(|error| {
                     Failure::new(
                         codes::NOT_WRITTEN,
-                        format!("directory `{}` cannot be created: {error}", files::shown(directory)),
+                        format!("directory `{}` cannot be created: {error}", files::display_path(directory)),
                     )
                 })?;
             }
@@ -93,7 +93,7 @@ impl Lock {
         }
         let authorities = match &self.ca {
             Some(path) => Some(std::fs::read(path).map_err(|error| {
-                Failure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", files::shown(path)))
+                Failure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", files::display_path(path)))
             })?),
             None => None,
         };

@@ -67,7 +67,7 @@ struct SourceArgs {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 
     /// Output format: human or json
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
@@ -108,7 +108,7 @@ struct Set {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
@@ -152,7 +152,7 @@ impl Metadata {
 
 impl Cat {
     fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let mut question = query::Question::new(&self.path, self.of.file.as_deref(), &self.of.given, console)?;
+        let mut question = query::Question::new(&self.path, self.of.file.as_deref(), &self.of.input_args, console)?;
         let (value, asked) = question.answered(&default_state_directory(), console)?;
         let out = console.out();
         match (self.of.format, &value) {
@@ -185,7 +185,7 @@ impl Set {
             let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
             if let Some(file) = &self.file {
                 // Report the errors of all values in one run.
-                match query::checked_value(assignment, file, &self.given, console) {
+                match query::checked_value(assignment, file, &self.input_args, console) {
                     Ok(named) => cluster = Some(named),
                     Err(Failure::Reported) => wrong = true,
                     Err(other) => return Err(other),

@@ -231,7 +231,7 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
     if value.before == value.after {
         return format!("{address:<16} secret changed");
     }
-    let not_given = value.not_given.as_ref().map_or_else(String::new, |name| {
+    let not_given = value.unset_parameter.as_ref().map_or_else(String::new, |name| {
         format!(" (parameter {} was given before and is not now)", printable_line(name))
     });
     let scripts = match (&value.before, &value.after) {

@@ -34,21 +34,21 @@ pub(crate) struct Recover {
 impl Recover {
     /// Shows the revision, prompts and recovers the managers.
     pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
-        let way = self.cluster.open_tunnel()?;
+        let tunnel = self.cluster.open_tunnel()?;
         let operator = self.cluster.operator(console)?;
-        let asked = self.cluster.asked(&operator, console)?;
-        let spec = &asked.revision.spec;
+        let desired_revision = self.cluster.desired_revision(&operator, console)?;
+        let spec = &desired_revision.revision.spec;
         if let Some(destroyed) = block_on(async { Ok(operator.if_destroyed(Some(spec)).await) })? {
             return Err(destroyed.into());
         }
-        let known = match asked.is_committed {
+        let known = match desired_revision.is_committed {
             true => "the last committed one",
             false => "from the file: this machine does not know the committed revision",
         };
         writeln!(console.out(), "using revision {}, {known}", spec.revision.short())?;
         let name = operator.backend.cluster();
         confirm::confirm(console, &format!("Recover the managers of {name}?"), self.yes)?;
-        let recovery = Recovery { force_new_cluster: self.force_new_cluster.as_deref().map(Address::from), way };
+        let recovery = Recovery { force_new_cluster: self.force_new_cluster.as_deref().map(Address::from), tunnel };
         let shown = ProgressLine::new();
         let recovered = block_on(async {
             tokio::select! {
@@ -58,7 +58,7 @@ impl Recover {
         });
         shown.finish();
         let recovered = recovered?;
-        self.cluster.remember(&asked)?;
+        self.cluster.remember(&desired_revision)?;
         if recovered == Recovered::Runs {
             writeln!(
                 console.out(),

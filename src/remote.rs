@@ -34,20 +34,20 @@ impl ThroughManager {
             return Ok(known.clone());
         }
         let found = match via {
-            Some(to) => Some(there(to, cluster)?),
-            None => here(cluster)?,
+            Some(to) => Some(remote_operator(to, cluster)?),
+            None => local_operator(cluster)?,
         };
         Ok(self.0.get_or_init(|| found).clone())
     }
 }
 
-fn there(to: &str, cluster: Option<&str>) -> Result<Operator, Failure> {
-    open(EngineLocation::There(SshTunnel::open(to)?), cluster, Path::new(OPERATOR_DIRECTORY))
+fn remote_operator(to: &str, cluster: Option<&str>) -> Result<Operator, Failure> {
+    open(EngineLocation::Remote(SshTunnel::open(to)?), cluster, Path::new(OPERATOR_DIRECTORY))
 }
 
 /// Returns the operator for this machine, if it is a manager. Machines that Kit created have a boot document; on others the Docker
 /// Engine is queried. Without a Swarm leader, the last state on the machine is used.
-fn here(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
+fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
     let machine = ThisMachine::new(BOOT_DOCUMENT);
     // Only root can read the boot document. Other users of the engine continue below.
     if machine.read_boot_document().is_ok() {
@@ -60,8 +60,8 @@ fn here(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
         backend.must_be(cluster)?;
         return Ok(Some(Operator::new(Arc::new(backend))));
     }
-    let Some(engine) = engine_here() else { return Ok(None) };
-    match open(EngineLocation::Here(engine), cluster, Path::new(MANAGER_DIRECTORY)) {
+    let Some(engine) = local_engine() else { return Ok(None) };
+    match open(EngineLocation::Local(engine), cluster, Path::new(MANAGER_DIRECTORY)) {
         Ok(operator) => Ok(Some(operator)),
         Err(error) if Path::new(BOOT_DOCUMENT).exists() => Err(error),
         Err(_) => Ok(None),
@@ -69,7 +69,7 @@ fn here(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
 }
 
 /// Returns the Docker Engine of this machine, if its socket exists.
-fn engine_here() -> Option<Engine> {
+fn local_engine() -> Option<Engine> {
     engine_of_this_machine().ok().filter(|engine| engine.socket().exists())
 }
 

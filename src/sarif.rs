@@ -75,7 +75,7 @@ fn result(findings: &Findings, found: &Diagnostic) -> Value {
             Severity::Warning => "warning",
         },
         "message": { "text": text },
-        "locations": [{ "physicalLocation": place(findings, found.span) }],
+        "locations": [{ "physicalLocation": location_of(findings, found.span) }],
     });
     if !found.labels.is_empty() {
         let labels = found.labels.iter().enumerate();
@@ -84,7 +84,7 @@ fn result(findings: &Findings, found: &Diagnostic) -> Value {
                 json!({
                     "id": id,
                     "message": { "text": label.message },
-                    "physicalLocation": place(findings, label.span),
+                    "physicalLocation": location_of(findings, label.span),
                 })
             })
             .collect();
@@ -98,7 +98,7 @@ fn result(findings: &Findings, found: &Diagnostic) -> Value {
 }
 
 /// Returns the location of a span.
-fn place(findings: &Findings, span: Span) -> Value {
+fn location_of(findings: &Findings, span: Span) -> Value {
     json!({ "artifactLocation": { "uri": uri(findings, span) }, "region": region(findings, span) })
 }
 

@@ -50,7 +50,7 @@ fn one(source: &Source, script: &Script, until: Instant) -> Option<Diagnostic> {
     let (shell, _) = kit_graph::shell_of(&content.text).ok()?;
     let shell = shell.program();
     let whole = Span::new(source.id, script.syntax().text_range());
-    let answer = match ask(shell, &content.text, until) {
+    let answer = match run_shell(shell, &content.text, until) {
         Ok(answer) => answer,
         Err(why) => {
             let message = format!("cannot check this script: {why}");
@@ -60,12 +60,12 @@ fn one(source: &Source, script: &Script, until: Instant) -> Option<Diagnostic> {
             );
         }
     };
-    let (line, said) = said(shell, &answer.text)?;
+    let (line, message) = parse_message(shell, &answer.text)?;
     let place = line.and_then(|line| place(source, token.text_range().into(), &content, line)).unwrap_or(whole);
     Some(if answer.accepted {
-        Diagnostic::warning(codes::SCRIPT_SYNTAX, place, format!("{shell} warns about this script: {said}"))
+        Diagnostic::warning(codes::SCRIPT_SYNTAX, place, format!("{shell} warns about this script: {message}"))
     } else {
-        Diagnostic::error(codes::SCRIPT_SYNTAX, place, format!("{shell} reports a syntax error: {said}"))
+        Diagnostic::error(codes::SCRIPT_SYNTAX, place, format!("{shell} reports a syntax error: {message}"))
     })
 }
 
@@ -76,7 +76,7 @@ struct Answer {
 }
 
 /// Checks a script with a shell. The output goes to a file, because a full pipe would block the shell.
-fn ask(shell: &str, text: &str, until: Instant) -> Result<Answer, String> {
+fn run_shell(shell: &str, text: &str, until: Instant) -> Result<Answer, String> {
     let began = Instant::now();
     let until = until.min(began + LONGEST);
     if began >= until {
@@ -85,7 +85,7 @@ fn ask(shell: &str, text: &str, until: Instant) -> Result<Answer, String> {
     let failed = |error: std::io::Error| format!("{shell}: {error}");
     let mut script = tempfile::tempfile().map_err(failed)?;
     script.write_all(text.as_bytes()).and_then(|()| script.seek(SeekFrom::Start(0))).map_err(failed)?;
-    let mut said = tempfile::tempfile().map_err(failed)?;
+    let mut stderr = tempfile::tempfile().map_err(failed)?;
     let path = std::env::var_os("PATH").unwrap_or_default();
     let mut child = Command::new(shell)
         .arg("-n")
@@ -95,7 +95,7 @@ fn ask(shell: &str, text: &str, until: Instant) -> Result<Answer, String> {
         .env("LC_ALL", "C")
         .stdin(script)
         .stdout(Stdio::null())
-        .stderr(said.try_clone().map_err(failed)?)
+        .stderr(stderr.try_clone().map_err(failed)?)
         .spawn()
         .map_err(failed)?;
     let status = loop {
@@ -111,13 +111,16 @@ fn ask(shell: &str, text: &str, until: Instant) -> Result<Answer, String> {
         std::thread::sleep(STEP);
     };
     let mut bytes = Vec::new();
-    said.seek(SeekFrom::Start(0)).and_then(|_| said.take(MAX_ANSWER_BYTES).read_to_end(&mut bytes)).map_err(failed)?;
+    stderr
+        .seek(SeekFrom::Start(0))
+        .and_then(|_| stderr.take(MAX_ANSWER_BYTES).read_to_end(&mut bytes))
+        .map_err(failed)?;
     Ok(Answer { accepted: status.success(), text: String::from_utf8_lossy(&bytes).into_owned() })
 }
 
 /// Parses the first message of a shell and its line number: `sh: 3: Syntax error: …` or `bash: line 3: syntax error …`. None if
 /// the output is empty.
-fn said<'a>(shell: &str, answer: &'a str) -> Option<(Option<u32>, &'a str)> {
+fn parse_message<'a>(shell: &str, answer: &'a str) -> Option<(Option<u32>, &'a str)> {
     let first = answer.lines().find(|line| !line.trim().is_empty())?;
     let rest = first.strip_prefix(shell).and_then(|rest| rest.strip_prefix(": ")).unwrap_or(first);
     let numbered = rest.strip_prefix("line ").unwrap_or(rest);

@@ -104,9 +104,9 @@ impl Sim {
             Verb::FailDocker(on) => on.inject("Docker Engine stopped", CloudFault::FailDocker, console),
             Verb::StartDocker(on) => on.inject("Docker Engine started", CloudFault::StartDocker, console),
             Verb::UnmanagedResource(on) => {
-                on.strange("used by an unmanaged machine", CloudFault::UnmanagedResource, console)
+                on.add_unmanaged("used by an unmanaged machine", CloudFault::UnmanagedResource, console)
             }
-            Verb::Leave(on) => on.strange("free again", CloudFault::RemoveStranger, console),
+            Verb::Leave(on) => on.add_unmanaged("free again", CloudFault::RemoveUnmanaged, console),
             Verb::Status(seen) => seen.status(console),
         }
     }
@@ -123,7 +123,7 @@ impl TargetArgs {
         Ok(Exit::Fine)
     }
 
-    fn strange(
+    fn add_unmanaged(
         &self,
         done: &str,
         fault: fn(std::net::IpAddr) -> CloudFault,
@@ -158,13 +158,13 @@ fn check_targets_exist(backend: &SimulatedBackend, texts: &[String], ips_too: bo
         }
         let near = known.iter().map(Address::as_str).chain([LEADER]);
         let near = near.map(|one| (strsim::damerau_levenshtein(one, text), one)).min();
-        let strange = failure(format!("the simulated cloud has no machine {}", printable(text)));
+        let add_unmanaged = failure(format!("the simulated cloud has no machine {}", printable(text)));
         return Err(match near {
             // Suggest an address if at most a third of the text differs.
             Some((distance, one)) if distance <= text.chars().count().div_ceil(3) => {
-                strange.with_help(format!("did you mean {one}?"))
+                add_unmanaged.with_help(format!("did you mean {one}?"))
             }
-            _ => strange.with_help("`kitc sim status --all` lists all machines"),
+            _ => add_unmanaged.with_help("`kitc sim status --all` lists all machines"),
         });
     }
     Ok(())

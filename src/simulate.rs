@@ -39,7 +39,7 @@ pub(crate) struct Simulate {
     file: Option<PathBuf>,
 
     #[command(flatten)]
-    given: InputArgs,
+    input_args: InputArgs,
 
     /// Random seed for latencies and --faults; 0 simulates the cloud as the file describes it
     #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "runs")]
@@ -188,7 +188,7 @@ impl Simulate {
         let refused =
             |error: kit_simulator::SimulatedClusterError| Failure::new(codes::NOT_SIMULATED, error.to_string());
         if let Some(file) = &self.file {
-            let graph = Input::new(file.clone(), self.given.clone()).offline_graph(console)?.0;
+            let graph = Input::new(file.clone(), self.input_args.clone()).offline_graph(console)?.0;
             return Ok(vec![SimulatedCluster::new(graph).map_err(refused)?]);
         }
         SHAPES
@@ -354,7 +354,7 @@ impl Simulate {
         took: Duration,
         console: &mut Console,
     ) -> Result<(), Failure> {
-        let file = self.file.as_ref().map(|file| format!(" {}", files::shown(file))).unwrap_or_default();
+        let file = self.file.as_ref().map(|file| format!(" {}", files::display_path(file))).unwrap_or_default();
         let out = console.out();
         for finding in findings {
             let Some(violation) = &finding.run.violation else { continue };

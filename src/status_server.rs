@@ -65,17 +65,17 @@ pub(crate) fn serve(
     let Some(listener) = listener else { return Ok(None) };
     let address = listener.address();
     if listener.is_remote() {
-        say(&format!(
+        print_notice(&format!(
             "warning: everyone who can reach {address} can read the state of {}: there is no authentication and no encryption",
             operator.backend.cluster()
         ));
     }
     let server = Server::start(listener, operator.clone(), Arc::clone(spec), members.to_vec())?;
-    say(&format!("listening on http://{address}/"));
+    print_notice(&format!("listening on http://{address}/"));
     Ok(Some(server))
 }
 
-fn say(line: &str) {
+fn print_notice(line: &str) {
     // Ignore write errors on standard error.
     let _ = writeln!(std::io::stderr(), "{line}");
 }

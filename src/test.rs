@@ -180,7 +180,7 @@ impl Test {
         self.reporting.judge(&mut ran.findings);
         if ran.findings.has_errors() {
             if let Some(joined) = &joined {
-                joined.told(&mut ran.findings.diagnostics);
+                joined.map_diagnostics(&mut ran.findings.diagnostics);
             }
             return ran;
         }
@@ -195,19 +195,19 @@ impl Test {
         };
         let mut run = kit_compiler::run_tests(&mut ran.findings.sources, root, &inputs, wanted, data_sources::answer);
         if let Some(joined) = &joined {
-            joined.told(&mut run.findings.diagnostics);
-            joined.told(&mut ran.findings.diagnostics);
+            joined.map_diagnostics(&mut run.findings.diagnostics);
+            joined.map_diagnostics(&mut ran.findings.diagnostics);
         }
         ran.findings.diagnostics.extend(run.findings.diagnostics);
         ran.findings.omitted += run.findings.omitted;
         ran.declared = run.declared;
-        let mut told = Findings::default();
+        let mut map_diagnostics = Findings::default();
         for mut outcome in run.outcomes {
             let is_beside = joined.as_ref().is_some_and(|joined| joined.is_of_tests(outcome.span));
             let path = unit.tests.as_ref().filter(|_| is_beside).unwrap_or(&unit.file).clone();
             let mut findings = Findings { sources: Sources::new(), ..Findings::default() };
             if let Some(joined) = &joined {
-                joined.told(&mut outcome.findings.diagnostics);
+                joined.map_diagnostics(&mut outcome.findings.diagnostics);
             }
             findings.diagnostics = std::mem::take(&mut outcome.findings.diagnostics);
             // Warnings about the file itself are reported once, with the file.
@@ -221,8 +221,8 @@ impl Test {
                 std::mem::swap(&mut findings.sources, &mut ran.findings.sources);
                 drawing
             });
-            told.diagnostics.extend(findings.diagnostics);
-            told.omitted += findings.omitted;
+            map_diagnostics.diagnostics.extend(findings.diagnostics);
+            map_diagnostics.omitted += findings.omitted;
             ran.outcomes.push((path, outcome, TestOutput { passed, drawing }));
         }
         ran.is_wrong = ran.findings.has_errors();
@@ -231,8 +231,8 @@ impl Test {
                 // Only the first share reports errors in the file itself.
                 ran.findings.diagnostics.clear();
             }
-            ran.findings.diagnostics.extend(told.diagnostics);
-            ran.findings.omitted += told.omitted;
+            ran.findings.diagnostics.extend(map_diagnostics.diagnostics);
+            ran.findings.omitted += map_diagnostics.omitted;
         }
         ran
     }
@@ -241,7 +241,7 @@ impl Test {
     fn print_results(&self, ran: FileResults, tally: &mut TestTotals, console: &mut Console) -> Result<(), Failure> {
         tally.declared += ran.declared;
         tally.wrong_files += usize::from(ran.is_wrong);
-        let suite = |path: &Path| Suite { file: files::shown(path), error: None, cases: Vec::new() };
+        let suite = |path: &Path| Suite { file: files::display_path(path), error: None, cases: Vec::new() };
         let mut suites =
             vec![suite(if ran.unit.own { &ran.unit.file } else { ran.unit.tests.as_ref().unwrap_or(&ran.unit.file) })];
         if !ran.findings.diagnostics.is_empty() && self.reporting.is_for_people() {
@@ -252,20 +252,21 @@ impl Test {
         if ran.is_wrong {
             suites[0].error = Some(drawn(&ran.findings, false));
         }
-        for (path, outcome, told) in ran.outcomes {
-            *(if told.passed { &mut tally.passed } else { &mut tally.failed }) += 1;
-            let verdict = if told.passed { "ok     " } else { "FAILED " };
+        for (path, outcome, map_diagnostics) in ran.outcomes {
+            *(if map_diagnostics.passed { &mut tally.passed } else { &mut tally.failed }) += 1;
+            let verdict = if map_diagnostics.passed { "ok     " } else { "FAILED " };
             let name = printable(&outcome.name).replace(['\n', '\t'], " ");
-            let file = files::shown(&path);
+            let file = files::display_path(&path);
             self.line(&format!("{verdict}{file}: {name}"), console)?;
-            if let Some((plain, colored)) = told.drawing.as_ref().filter(|_| self.reporting.is_for_people()) {
+            if let Some((plain, colored)) = map_diagnostics.drawing.as_ref().filter(|_| self.reporting.is_for_people())
+            {
                 let drawing = if console.color_err() { colored } else { plain };
                 let _ = writeln!(console.err(), "{drawing}");
             }
             if suites.last().is_none_or(|last| last.file != file) {
                 suites.push(suite(&path));
             }
-            let failure = told.drawing.filter(|_| !told.passed).map(|(plain, _)| plain);
+            let failure = map_diagnostics.drawing.filter(|_| !map_diagnostics.passed).map(|(plain, _)| plain);
             if let Some(last) = suites.last_mut() {
                 last.cases.push(Case { name, failure });
             }

@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use kit_model::Level;
-use kit_simulator::{Fault, Line, Run, SimulatedCluster, Who};
+use kit_simulator::{Fault, Line, Run, SimulatedCluster, TimelineActor};
 
 use crate::failure::Failure;
 
@@ -71,8 +71,8 @@ impl<'a> Page<'a> {
             let style = match (line.kind.as_str(), line.level) {
                 ("broken", _) | (_, Level::Error) => "1;31",
                 (_, Level::Warn) => "33",
-                ("ready" | "whole" | "converged", _) => "32",
-                _ if line.who == Who::Fault => "31",
+                ("ready" | "recovered" | "converged", _) => "32",
+                _ if line.who == TimelineActor::Fault => "31",
                 ("leader", _) => "36",
                 _ => "",
             };

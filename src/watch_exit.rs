@@ -27,7 +27,7 @@ pub(crate) async fn until_over(operator: &Operator, spec: &Spec) -> DestroyOutco
 }
 
 /// Prints why the watch ends.
-pub(crate) fn say(operator: &Operator, over: &DestroyOutcome) {
+pub(crate) fn print_notice(operator: &Operator, over: &DestroyOutcome) {
     let volumes = match over {
         DestroyOutcome::Gone => "no volumes are left".to_owned(),
         DestroyOutcome::Kept(volumes) => {

@@ -68,7 +68,7 @@ pub struct ParameterValue {
     /// Its value.
     pub value: kit_graph::Value,
     /// Source of the value: a flag, a file or a variable. None for a default.
-    pub given: Option<InputSource>,
+    pub source: Option<InputSource>,
 }
 
 /// The result of [`compile`].
@@ -241,7 +241,7 @@ fn parameters(evaluator: &mut Evaluator<'_>, inputs: &Inputs) -> Vec<ParameterVa
         ParameterValue {
             value: convert::to_graph(program, &value, &|resource| evaluator.address(resource)),
             name,
-            given,
+            source: given,
         }
     };
     declared.map(value_of).collect()

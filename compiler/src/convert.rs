@@ -8,7 +8,7 @@ use kit_lang::{Code, Diagnostic, Span};
 
 use crate::examples;
 use crate::hir::Program;
-use crate::json_spans::{self, Parts};
+use crate::json_spans::{self, JsonSpans};
 use crate::report::{DiagnosticExt as _, listed};
 use crate::types::{Lit, Ty, widen};
 use crate::value::{Data, Origin, Resource, RuntimeValue, Script, Value, ValueMap, show_value};
@@ -45,7 +45,7 @@ impl Problems {
     pub(crate) fn into_diagnostics(
         self,
         code: Code,
-        parts: Option<&Rc<Parts>>,
+        parts: Option<&Rc<JsonSpans>>,
         span: Span,
         subject: &str,
     ) -> Vec<Diagnostic> {
@@ -55,7 +55,7 @@ impl Problems {
                 .iter()
                 .map(|step| if step.starts_with('[') { step.clone() } else { format!(".{step}") })
                 .collect();
-            let at = parts.map_or(span, |parts| parts.place(&steps));
+            let at = parts.map_or(span, |parts| parts.span_at(&steps));
             Diagnostic::error(code, at, format!("`{subject}{path}`: {}", problem.message)).maybe_help(problem.help)
         };
         self.0.into_iter().map(diagnostic).collect()

@@ -9,7 +9,7 @@ use kit_lang::{Code, Diagnostic, Edit, Span, SyntaxKind, SyntaxNode, TextSize};
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ErrorRegions {
     /// Positions of the errors, sorted.
-    places: Vec<u32>,
+    offsets: Vec<u32>,
     /// Names that may be declared in text that could not be parsed.
     words: BTreeSet<String>,
 }
@@ -49,11 +49,11 @@ impl ErrorRegions {
                 regions.words.extend(text[start..].lines().flat_map(head_words));
             }
             if !HARMLESS.contains(&error.code) && !is_separator(error) {
-                regions.places.push(error.span.start);
+                regions.offsets.push(error.span.start);
             }
         }
         regions.add_unparsed_words(file, text);
-        regions.places.sort_unstable();
+        regions.offsets.sort_unstable();
         regions
     }
 
@@ -76,23 +76,23 @@ impl ErrorRegions {
     /// True if there is an error anywhere in a node.
     pub(crate) fn is_anywhere_in(&self, node: &impl AstNode) -> bool {
         let range = node.syntax().text_range();
-        self.places.iter().any(|place| u32::from(range.start()) <= *place && *place <= u32::from(range.end()))
+        self.offsets.iter().any(|place| u32::from(range.start()) <= *place && *place <= u32::from(range.end()))
     }
 
     /// True if an item has an error outside of its nested blocks.
     pub(crate) fn touches(&self, item: &impl AstNode) -> bool {
-        if self.places.is_empty() {
+        if self.offsets.is_empty() {
             return false;
         }
         let node = item.syntax();
         let (start, end) = (start_with_errors(node), end_with_errors(node));
-        let first = self.places.partition_point(|place| *place < start);
-        self.places[first..].iter().take_while(|place| **place <= end).any(|place| !is_in_nested_block(node, *place))
+        let first = self.offsets.partition_point(|place| *place < start);
+        self.offsets[first..].iter().take_while(|place| **place <= end).any(|place| !is_in_nested_block(node, *place))
     }
 
     /// True if unexpected text follows an item: it may belong to the item.
     pub(crate) fn is_cut_short(&self, item: &impl AstNode) -> bool {
-        !self.places.is_empty() && end_with_errors(item.syntax()) > u32::from(item.syntax().text_range().end())
+        !self.offsets.is_empty() && end_with_errors(item.syntax()) > u32::from(item.syntax().text_range().end())
     }
 
     /// True if a block may have items that could not be parsed.
@@ -101,7 +101,7 @@ impl ErrorRegions {
         let is_closed =
             node.green().children().next_back().is_some_and(|last| last.kind() == SyntaxKind::R_BRACE.into());
         let is_open = !is_closed && node.last_token().is_none_or(|last| last.kind() != SyntaxKind::R_BRACE);
-        is_open || (!self.places.is_empty() && node.children().any(|child| child.kind() == SyntaxKind::ERROR))
+        is_open || (!self.offsets.is_empty() && node.children().any(|child| child.kind() == SyntaxKind::ERROR))
     }
 }
 

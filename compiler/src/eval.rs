@@ -35,7 +35,7 @@ pub(crate) use self::recorded_values::{RecordedGroup, RecordedValues};
 use crate::check::{Checked, MAX_DEPENDENCY_DEPTH};
 use crate::hir::{Arm, DefKind, DefRef, Expr, ExprId, Pattern, Piece, Program, UnaryOp};
 use crate::inputs::Answer;
-use crate::json_spans::Parts;
+use crate::json_spans::JsonSpans;
 use crate::report::{Cause, DiagnosticExt as _, Report};
 use crate::value::{
     Data, Origin, OriginKind, ResourceConfig, RuntimeValue, Script, Unknown, Value, ValueMap, write_scalar,
@@ -77,7 +77,7 @@ pub(crate) enum InputValue {
 pub(crate) struct ParamBinding {
     pub(crate) value: InputValue,
     pub(crate) span: Span,
-    pub(crate) parts: Option<Rc<Parts>>,
+    pub(crate) parts: Option<Rc<JsonSpans>>,
 }
 
 #[derive(Debug, Clone)]
@@ -126,7 +126,7 @@ pub(crate) struct Evaluator<'a> {
     /// Default values of fields. They are constants.
     defaults: IndexMap<(u16, ExprId), Value, BuildHasherDefault<FxHasher>>,
     /// Origins that are not expressions.
-    pub(crate) places: Vec<Span>,
+    pub(crate) spans: Vec<Span>,
     /// Cache of the current loop.
     loop_cache: Option<LoopCache>,
     /// Cache for all members that a `for` creates.
@@ -150,7 +150,7 @@ pub(crate) struct Evaluator<'a> {
     /// The last valid machine configuration of a group with a `count`. Other groups may share it.
     pub(crate) counted: Option<Rc<ResourceConfig>>,
     /// Modules of other providers that are reported.
-    pub(crate) foreign: BTreeSet<u16>,
+    pub(crate) reported_providers: BTreeSet<u16>,
     /// Values for editors.
     pub(crate) recorded: Option<RecordedValues>,
     /// The first error value that had no diagnostic: a bug in the compiler.
@@ -158,7 +158,7 @@ pub(crate) struct Evaluator<'a> {
     /// Conditions may fail because of values that are known only at run time.
     pub(crate) is_quiet: bool,
     /// The current field is compared with `none`.
-    pub(crate) asks_presence: bool,
+    pub(crate) is_presence_test: bool,
     /// A resource depends on a runtime field of a group.
     pub(crate) uses_runtime_field_of_group: bool,
     steps: u64,
@@ -195,7 +195,7 @@ impl<'a> Evaluator<'a> {
             stack: Vec::new(),
             base: 0,
             defaults: IndexMap::default(),
-            places: Vec::new(),
+            spans: Vec::new(),
             loop_cache: None,
             member_cache: LoopCache::default(),
             scratch: Vec::new(),
@@ -208,11 +208,11 @@ impl<'a> Evaluator<'a> {
             used_by_role: BTreeMap::new(),
             rejected: BTreeMap::new(),
             counted: None,
-            foreign: BTreeSet::new(),
+            reported_providers: BTreeSet::new(),
             recorded: None,
             unexplained: None,
             is_quiet: false,
-            asks_presence: false,
+            is_presence_test: false,
             uses_runtime_field_of_group: false,
             steps: 0,
             is_out_of_steps: false,
@@ -334,7 +334,7 @@ impl<'a> Evaluator<'a> {
             OriginKind::Param => {
                 self.params.get(&origin.index).map_or_else(|| self.program.def_span(def), |given| given.span)
             }
-            OriginKind::Place => self.places.get(origin.index as usize).copied().unwrap_or_default(),
+            OriginKind::Place => self.spans.get(origin.index as usize).copied().unwrap_or_default(),
             OriginKind::Def => self.program.def_span(def),
             OriginKind::Expr | OriginKind::Default | OriginKind::Lookup => {
                 self.program.expr_span(origin.module, ExprId(origin.index))

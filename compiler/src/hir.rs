@@ -321,7 +321,7 @@ pub(crate) struct TestDecl {
     pub(crate) name: Rc<str>,
     pub(crate) name_span: TextSpan,
     /// The parameters of the test, as fields.
-    pub(crate) given: Vec<Item>,
+    pub(crate) parameters: Vec<Item>,
     /// The variables of the test. Their slots begin with 0.
     pub(crate) lets: Vec<TestLet>,
     /// Conditions, also in `for` and `if`.

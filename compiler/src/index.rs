@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use kit_lang::{SourceId, Span};
 use rustc_hash::FxHashMap;
 
-pub use describe::{Known, Named, Seen, Shown, SymbolKind};
+pub use describe::{DisplayValue, Known, Named, Seen, SymbolKind};
 pub use fields::{Access, Field};
 pub use groups::{GroupDescription, MemberDescription};
 pub use names::Completed;
@@ -32,7 +32,7 @@ pub struct Index {
     values: RecordedValues,
     uses: BTreeMap<SourceId, Vec<Use>>,
     /// The outermost expression at each place. Computed at the first use.
-    places: OnceCell<FxHashMap<Span, (u16, ExprId)>>,
+    expressions_by_span: OnceCell<FxHashMap<Span, (u16, ExprId)>>,
 }
 
 /// The target of a name. Names with the same target are equal.
@@ -65,7 +65,13 @@ impl Index {
                 same
             });
         }
-        Self { program, types: checked.recorded.unwrap_or_default(), values, uses, places: OnceCell::new() }
+        Self {
+            program,
+            types: checked.recorded.unwrap_or_default(),
+            values,
+            uses,
+            expressions_by_span: OnceCell::new(),
+        }
     }
 
     /// The names in a text, sorted by place.
@@ -107,7 +113,7 @@ impl Index {
 
     /// The outermost expression with this place.
     fn expression_at(&self, span: Span) -> Option<(u16, ExprId)> {
-        let places = self.places.get_or_init(|| {
+        let places = self.expressions_by_span.get_or_init(|| {
             let modules = (0_u16..).zip(&self.program.modules);
             let all = modules.flat_map(|(number, module)| expressions_of(number, module));
             // Outer expressions have higher numbers and replace inner ones.

@@ -8,8 +8,8 @@ use kit_graph::Value;
 use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::codes;
-use crate::json_object::{Entry, entries, place};
-use crate::json_spans::Parts;
+use crate::json_object::{Entry, entries, span_of};
+use crate::json_spans::JsonSpans;
 use crate::sources::Sources;
 
 /// The maximum number of rounds of lookups. The answers of a round can be arguments in the next one.
@@ -52,7 +52,7 @@ pub struct ParamInput {
     /// The kind of the source.
     pub by: InputSource,
     /// The places of the values in it.
-    pub parts: Option<Rc<Parts>>,
+    pub parts: Option<Rc<JsonSpans>>,
 }
 
 /// The source of a parameter.
@@ -83,7 +83,7 @@ pub struct Answer {
     /// The place of the value if it is in a file.
     pub span: Option<Span>,
     /// The places of the values in it.
-    pub parts: Option<Rc<Parts>>,
+    pub parts: Option<Rc<JsonSpans>>,
 }
 
 impl From<Value> for Answer {
@@ -126,7 +126,7 @@ impl Inputs {
     /// If there is no name or no `=`.
     pub fn set(&mut self, sources: &mut Sources, assignment: &str) -> Result<(), Box<Diagnostic>> {
         let source = sources.add("--set", assignment);
-        let span = |start: usize, end: usize| place(source, start, end);
+        let span = |start: usize, end: usize| span_of(source, start, end);
         let name = assignment.split('=').next().unwrap_or_default();
         if name.is_empty() || name.len() == assignment.len() {
             let diagnostic = Diagnostic::error(
@@ -141,7 +141,7 @@ impl Inputs {
         let value = ParamValue::Text(assignment[start..].to_owned());
         let name_span = span(0, name.len());
         let span = span(start, assignment.len());
-        let parts = Parts::of_json(&assignment[start..], span);
+        let parts = JsonSpans::of_json(&assignment[start..], span);
         self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Flag, parts });
         Ok(())
     }
@@ -150,32 +150,38 @@ impl Inputs {
     pub fn variable(&mut self, sources: &mut Sources, variable: &str, name: &str, text: &str) {
         let source = sources.add(variable, text);
         let value = ParamValue::Text(text.to_owned());
-        let span = place(source, 0, text.len());
-        let parts = Parts::of_json(text, span);
+        let span = span_of(source, 0, text.len());
+        let parts = JsonSpans::of_json(text, span);
         self.param(name, ParamInput { value, name: span, span, by: InputSource::Variable, parts });
     }
 
     /// Adds a secret parameter. Diagnostics have the text `shown` instead of the value.
     pub fn secret(&mut self, sources: &mut Sources, shown: &str, name: &str, text: String) {
         let source = sources.add("--secret", shown);
-        let span = place(source, 0, shown.len());
-        let name_span = if shown.starts_with(name) { place(source, 0, name.len()) } else { span };
+        let span = span_of(source, 0, shown.len());
+        let name_span = if shown.starts_with(name) { span_of(source, 0, name.len()) } else { span };
         let value = ParamValue::Text(text);
         self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Secret, parts: None });
     }
 
     /// Adds a parameter of an earlier revision, unless it has a new value. `revision` is the name for diagnostics. Returns the source text
     /// of the value.
-    pub fn keep(&mut self, sources: &mut Sources, revision: &str, name: &str, value: Value) -> Option<SourceId> {
+    pub fn add_committed(
+        &mut self,
+        sources: &mut Sources,
+        revision: &str,
+        name: &str,
+        value: Value,
+    ) -> Option<SourceId> {
         if self.params.contains_key(name) {
             return None;
         }
         let json = serde_json::to_string(&value).unwrap_or_default();
         let source = sources.add(revision, format!("{name} = {json}"));
         let start = name.len() + " = ".len();
-        let span = place(source, start, start + json.len());
-        let parts = Parts::of_json(&json, span);
-        let name_span = place(source, 0, name.len());
+        let span = span_of(source, start, start + json.len());
+        let parts = JsonSpans::of_json(&json, span);
+        let name_span = span_of(source, 0, name.len());
         let value = ParamValue::Data(value);
         self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Revision, parts });
         Some(source)

@@ -8,7 +8,7 @@ use kit_lang::{Diagnostic, SourceId, Span};
 use serde_json::error::Category;
 
 use crate::codes;
-use crate::json_spans::{Parts, raw_entries, raw_fields};
+use crate::json_spans::{JsonSpans, raw_entries, raw_fields};
 use crate::sources::Sources;
 
 /// The maximum nesting of a value with errors. `serde_json` has the same limit.
@@ -24,10 +24,10 @@ pub(crate) struct Entry {
     /// The place of the value.
     pub(crate) span: Span,
     /// The places of the values in it.
-    pub(crate) parts: Option<Rc<Parts>>,
+    pub(crate) parts: Option<Rc<JsonSpans>>,
 }
 
-pub(crate) fn place(source: SourceId, start: usize, end: usize) -> Span {
+pub(crate) fn span_of(source: SourceId, start: usize, end: usize) -> Span {
     let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
     Span { source, start: offset(start), end: offset(end) }
 }
@@ -45,8 +45,8 @@ pub(crate) fn entries(sources: &Sources, source: SourceId, example: &str) -> (Ve
     for (key, raw) in raw {
         // The raw value is a slice of the text.
         let start = (raw.get().as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
-        let span = place(source, start, start + raw.get().len());
-        let name = between_quotes(text, before, start).map_or(span, |(start, end)| place(source, start, end));
+        let span = span_of(source, start, start + raw.get().len());
+        let name = between_quotes(text, before, start).map_or(span, |(start, end)| span_of(source, start, end));
         before = start + raw.get().len();
         if let Some(first) = seen.get(&key) {
             errors.push(duplicate(&key, name, *first));
@@ -57,7 +57,7 @@ pub(crate) fn entries(sources: &Sources, source: SourceId, example: &str) -> (Ve
         if value.is_none() {
             find_errors(raw.get(), span, MAX_DEPTH, &mut errors);
         }
-        let parts = value.as_ref().and_then(|_| Parts::of_json(raw.get(), span));
+        let parts = value.as_ref().and_then(|_| JsonSpans::of_json(raw.get(), span));
         found.push(Entry { key, name, value, span, parts });
     }
     (found, errors)
@@ -66,7 +66,7 @@ pub(crate) fn entries(sources: &Sources, source: SourceId, example: &str) -> (Ve
 /// The error of a text that is not a JSON object.
 fn invalid_object(text: &str, source: SourceId, error: &serde_json::Error, example: &str) -> Diagnostic {
     let at = offset_of(text, error.line(), error.column());
-    let found = |message: String| Diagnostic::error(codes::INPUT_UNREADABLE, place(source, at, at), message);
+    let found = |message: String| Diagnostic::error(codes::INPUT_UNREADABLE, span_of(source, at, at), message);
     let first = text.trim_start().chars().next();
     let is_json = matches!(first, Some('{' | '[' | '"'));
     let what = match (error.classify(), first) {
@@ -119,7 +119,7 @@ fn find_errors(text: &str, at: Span, depth: u32, errors: &mut Vec<Diagnostic>) {
     let mut seen: BTreeMap<String, Span> = BTreeMap::new();
     for (key, raw) in raw_entries(text) {
         let start = at.start as usize + (raw.get().as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
-        let span = place(at.source, start, start + raw.get().len());
+        let span = span_of(at.source, start, start + raw.get().len());
         if let Some(first) = seen.get(&key) {
             errors.push(duplicate(&key, span, *first));
             continue;

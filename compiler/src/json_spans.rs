@@ -9,14 +9,14 @@ use serde_json::value::RawValue;
 
 /// The place of a value, and the places of the values in it.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Parts {
+pub struct JsonSpans {
     /// The place of the value.
     pub span: Span,
     /// The values in it, by key or by index, such as `[0]`.
-    pub inside: Vec<(String, Rc<Parts>)>,
+    pub inside: Vec<(String, Rc<JsonSpans>)>,
 }
 
-impl Parts {
+impl JsonSpans {
     /// Reads the places in a JSON value at a place of its source. None for scalar values.
     pub(crate) fn of_json(text: &str, at: Span) -> Option<Rc<Self>> {
         text.trim_start().starts_with(['[', '{']).then(|| Self::read(text, at.source, at.start))
@@ -43,8 +43,8 @@ impl Parts {
     }
 
     /// The place of the innermost value that exists on a path.
-    pub(crate) fn place(&self, steps: &[String]) -> Span {
-        match steps.split_first().and_then(|(first, rest)| Some(self.step(first)?.place(rest))) {
+    pub(crate) fn span_at(&self, steps: &[String]) -> Span {
+        match steps.split_first().and_then(|(first, rest)| Some(self.step(first)?.span_at(rest))) {
             Some(span) => span,
             None => self.span,
         }

@@ -46,11 +46,11 @@ pub use compile::{
 };
 pub use incremental::IncrementalCheck;
 pub use index::{
-    Access, Completed, Field, GroupDescription, Index, Known, MemberDescription, Named, Parameter, Seen, Shown,
+    Access, Completed, DisplayValue, Field, GroupDescription, Index, Known, MemberDescription, Named, Parameter, Seen,
     Signature, SymbolId, SymbolKind, Use,
 };
 pub use inputs::{Answer, InputSource, Inputs, MAX_LOOKUP_ROUNDS, ParamInput, ParamValue};
-pub use json_spans::Parts;
+pub use json_spans::JsonSpans;
 pub use lookups::Lookup;
 pub use metadata::{Evaluation, MetadataKind, MetadataNode, MetadataParam, evaluate, metadata};
 pub use names::{BUILT_IN_NAMES, BUILT_IN_TYPES};

@@ -181,7 +181,7 @@ impl Resolver<'_> {
         let mut defs: Vec<Option<Def>> = (0..self.kinds.len()).map(|_| None).collect();
         for (position, (declaration, index)) in declarations.iter().zip(bound).enumerate() {
             self.scope.clear();
-            self.check_place(declaration);
+            self.check_allowed_here(declaration);
             match index {
                 Some(index) if self.module == 0 && self.program.skipped.get(position) == Some(&true) => {
                     let (name, name_span) = self.name_spans[index as usize];
@@ -438,7 +438,7 @@ impl Resolver<'_> {
     }
 
     /// Reports a declaration that is not allowed in a component, in a module, or outside of the standard library.
-    fn check_place(&mut self, declaration: &ast::Decl) {
+    fn check_allowed_here(&mut self, declaration: &ast::Decl) {
         let (keyword, is_allowed_in_module) = match declaration {
             ast::Decl::ExternResource(_) => ("extern resource", self.is_std),
             ast::Decl::ExternRole(_) => ("extern role", self.is_std),

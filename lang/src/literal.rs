@@ -156,7 +156,7 @@ fn bad_unit(text: &str, number: &str, unit: &str) -> LiteralProblem {
         return problem.instead(text.replace('_', ""));
     }
     let problem = LiteralProblem::new(codes::BAD_NUMBER, format!("`{text}`: unknown unit `{unit}`"));
-    match meant_unit(unit) {
+    match canonical_unit(unit) {
         _ if unit == "m" => problem.help(format!("use `{number}min` for minutes, or `{number}MiB` for bytes")),
         Some(unit) => problem.instead(format!("{number}{unit}")),
         None => problem.help("units are B, KiB, MiB, GiB, TiB; ms, s, min, h, d; and %"),
@@ -164,7 +164,7 @@ fn bad_unit(text: &str, number: &str, unit: &str) -> LiteralProblem {
 }
 
 /// The unit that a common other spelling means, such as `gb` or `seconds`.
-fn meant_unit(unit: &str) -> Option<&'static str> {
+fn canonical_unit(unit: &str) -> Option<&'static str> {
     let lower = unit.to_ascii_lowercase();
     let bytes = BYTE_UNITS.iter().map(|(unit, _)| *unit).filter(|unit| unit.len() == 3);
     let of_bytes = bytes.into_iter().find(|unit| {

@@ -28,7 +28,7 @@ const SUPPORTED: &[&str] = &[
 ///
 /// # Errors
 /// If it is not.
-pub fn serve(provider: &str) -> Result<(), OperatorError> {
+pub fn check_provider(provider: &str) -> Result<(), OperatorError> {
     if SUPPORTED.contains(&provider) {
         return Ok(());
     }
@@ -78,7 +78,7 @@ pub fn backend_of(graph: &Graph, clusters: &Path) -> Result<Option<Arc<dyn Clust
 /// True if this machine has applied a cluster with the name of `graph`, but on other hosts.
 #[must_use]
 pub fn has_other_hosts(graph: &Graph, clusters: &Path) -> bool {
-    let both = || Some((SshBackend::of(graph, clusters).ok()?, SshBackend::kept(&graph.cluster.name, clusters).ok()?));
+    let both = || Some((SshBackend::of(graph, clusters).ok()?, SshBackend::load(&graph.cluster.name, clusters).ok()?));
     has_hosts(&graph.cluster.provider.kind) && both().is_some_and(|(of_file, kept)| !of_file.shares_a_host(&kept))
 }
 
@@ -96,10 +96,10 @@ pub fn backend_of_provider(
         #[cfg(feature = "aws")]
         aws::PROVIDER => Ok(Some(Arc::new(AwsBackend::of(cluster, clusters)?))),
         simulated::PROVIDER if kind_of(&cluster.name, clusters).is_some_and(Kind::is_simulated) => {
-            Ok(Some(Arc::new(simulated::kept(&cluster.name, clusters)?)))
+            Ok(Some(Arc::new(simulated::load(&cluster.name, clusters)?)))
         }
         ssh::PROVIDER if kind_of(&cluster.name, clusters) == Some(Kind::Ssh) => {
-            Ok(Some(Arc::new(SshBackend::kept(&cluster.name, clusters)?)))
+            Ok(Some(Arc::new(SshBackend::load(&cluster.name, clusters)?)))
         }
         simulated::PROVIDER | ssh::PROVIDER => Ok(None),
         other => Err(unsupported_provider(other)),
@@ -112,21 +112,21 @@ pub fn backend_of_provider(
 /// If the provider is not supported, or has a wrong field.
 pub fn create_backend(graph: &Graph, clusters: &Path) -> Result<Arc<dyn ClusterBackend>, OperatorError> {
     let provider = &graph.cluster.provider;
-    serve(&provider.kind)?;
+    check_provider(&provider.kind)?;
     if provider.kind == docker::PROVIDER {
         let backend = DockerBackend::of(&graph.cluster, clusters)?;
-        backend.keep(provider)?;
+        backend.save(provider)?;
         return Ok(Arc::new(backend));
     }
     if provider.kind == ssh::PROVIDER {
         let backend = SshBackend::of(graph, clusters)?;
-        backend.keep()?;
+        backend.save()?;
         return Ok(Arc::new(backend));
     }
     #[cfg(feature = "aws")]
     if provider.kind == aws::PROVIDER {
         let backend = AwsBackend::of(&graph.cluster, clusters)?;
-        backend.keep(provider)?;
+        backend.save(provider)?;
         return Ok(Arc::new(backend));
     }
     Ok(Arc::new(simulated::make(graph, clusters)?))
@@ -139,11 +139,11 @@ pub fn create_backend(graph: &Graph, clusters: &Path) -> Result<Arc<dyn ClusterB
 pub fn find_backend(cluster: Option<&str>, clusters: &Path) -> Result<Arc<dyn ClusterBackend>, OperatorError> {
     let (name, kind) = named(cluster, clusters, clusters_in(clusters)?)?;
     Ok(match kind {
-        Kind::Simulated => Arc::new(simulated::kept(&name, clusters)?),
-        Kind::Ssh => Arc::new(SshBackend::kept(&name, clusters)?),
-        Kind::Docker => Arc::new(DockerBackend::kept(&name, clusters)?),
+        Kind::Simulated => Arc::new(simulated::load(&name, clusters)?),
+        Kind::Ssh => Arc::new(SshBackend::load(&name, clusters)?),
+        Kind::Docker => Arc::new(DockerBackend::load(&name, clusters)?),
         #[cfg(feature = "aws")]
-        Kind::Aws => Arc::new(AwsBackend::kept(&name, clusters)?),
+        Kind::Aws => Arc::new(AwsBackend::load(&name, clusters)?),
     })
 }
 
@@ -153,7 +153,7 @@ pub fn find_backend(cluster: Option<&str>, clusters: &Path) -> Result<Arc<dyn Cl
 /// As [`find_backend`].
 pub fn find_simulated(cluster: Option<&str>, clusters: &Path) -> Result<SimulatedBackend, OperatorError> {
     let kept = clusters_in(clusters)?.into_iter().filter(|(_, kind)| kind.is_simulated()).collect();
-    simulated::kept(&named(cluster, clusters, kept)?.0, clusters)
+    simulated::load(&named(cluster, clusters, kept)?.0, clusters)
 }
 
 /// Kind of a cluster's provider.
@@ -178,11 +178,11 @@ fn kind_of(cluster: &str, clusters: &Path) -> Option<Kind> {
 
 fn kind_in(directory: &Path) -> Option<Kind> {
     match () {
-        () if directory.join(simulated::KEPT).is_file() => Some(Kind::Simulated),
-        () if directory.join(docker::KEPT).is_file() => Some(Kind::Docker),
-        () if directory.join(ssh::KEPT).is_file() => Some(Kind::Ssh),
+        () if directory.join(simulated::BACKEND_FILE).is_file() => Some(Kind::Simulated),
+        () if directory.join(docker::BACKEND_FILE).is_file() => Some(Kind::Docker),
+        () if directory.join(ssh::BACKEND_FILE).is_file() => Some(Kind::Ssh),
         #[cfg(feature = "aws")]
-        () if directory.join(aws::KEPT).is_file() => Some(Kind::Aws),
+        () if directory.join(aws::BACKEND_FILE).is_file() => Some(Kind::Aws),
         () => None,
     }
 }
@@ -248,9 +248,9 @@ mod tests {
     #[test]
     fn unsupported_provider_lists_the_supported_ones() {
         for served in SUPPORTED {
-            assert!(serve(served).is_ok(), "{served}");
+            assert!(check_provider(served).is_ok(), "{served}");
         }
-        let error = serve("azure.Provider").unwrap_err();
+        let error = check_provider("azure.Provider").unwrap_err();
         assert_eq!(error.code, codes::PROVIDER_NOT_SERVED);
         assert!(error.message.contains("expected sim.Provider or docker.Provider"), "{}", error.message);
     }

@@ -698,7 +698,7 @@ impl Executor {
         pass(Point::TicketCreated, call.action.verb());
         Ok(entry.map(|entry| {
             let mut request = MachineRequest::clone(request);
-            request.boot.entry = Some(Box::new(entry));
+            request.boot.join = Some(Box::new(entry));
             Call { action: Action::CreateMachine(Arc::new(request)), ..call.clone() }
         }))
     }

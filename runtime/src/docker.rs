@@ -26,7 +26,7 @@ use crate::{atomic_file, codes, file_name, private_directory};
 pub(crate) const PROVIDER: &str = kit_docker::PROVIDER;
 
 /// File in a cluster's directory with its provider. A cache, so that commands find the cluster without its file.
-pub(crate) const KEPT: &str = "docker.json";
+pub(crate) const BACKEND_FILE: &str = "docker.json";
 
 /// Maximum size of this file. A provider has only a few fields.
 const MAX_SAVED_BYTES: usize = 64 * 1024;
@@ -55,8 +55,8 @@ impl DockerBackend {
     }
 
     /// Returns the backend of a cluster from its directory.
-    pub(crate) fn kept(cluster: &str, clusters: &Path) -> Result<Self, OperatorError> {
-        let path = clusters.join(file_name::of(cluster)).join(KEPT);
+    pub(crate) fn load(cluster: &str, clusters: &Path) -> Result<Self, OperatorError> {
+        let path = clusters.join(file_name::of(cluster)).join(BACKEND_FILE);
         let unreadable =
             |why: String| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()));
         let bytes = atomic_file::read_limited(&path, MAX_SAVED_BYTES).map_err(|error| unreadable(error.to_string()))?;
@@ -77,8 +77,8 @@ impl DockerBackend {
     }
 
     /// Writes the provider into the cluster's directory, so that commands find the cluster by its name.
-    pub(crate) fn keep(&self, provider: &Instance) -> Result<(), OperatorError> {
-        let path = self.directory.join(KEPT);
+    pub(crate) fn save(&self, provider: &Instance) -> Result<(), OperatorError> {
+        let path = self.directory.join(BACKEND_FILE);
         let bytes = serde_json::to_vec_pretty(provider).map_err(std::io::Error::from);
         bytes
             .and_then(|bytes| {

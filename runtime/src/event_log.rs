@@ -27,8 +27,7 @@ pub struct EventRecord {
     /// Time in milliseconds since 1970, by the clock of the controller's machine.
     pub wall_ms: u64,
     /// Member of the controller. None for the operator's process.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[serde(rename = "replica")]
+    #[serde(rename = "replica", default, skip_serializing_if = "Option::is_none")]
     pub controller: Option<Address>,
     /// Error code of a condition (`kitc explain`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -121,7 +120,7 @@ impl EventReader {
     ///
     /// # Errors
     /// If a log cannot be read.
-    pub fn news(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
+    pub fn new_events(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
         let mut events = Vec::new();
         for directory in directories_in(&self.members).map_err(|error| unreadable(&self.members, &error))? {
             let before = self.read.get(&directory).copied();
@@ -203,14 +202,14 @@ mod tests {
         for number in 0..3000 {
             log.event(&event(number, &message));
             if number % 100 == 99 {
-                for read in keeps_up.news().unwrap() {
+                for read in keeps_up.new_events().unwrap() {
                     assert_eq!(read.wall_ms, seen);
                     seen += 1;
                 }
             }
         }
         assert_eq!(seen, 3000);
-        let late = reader(members.path()).news().unwrap();
+        let late = reader(members.path()).new_events().unwrap();
         assert_eq!(late.last().unwrap().wall_ms, 2999);
         assert!(late.windows(2).all(|pair| pair[0].wall_ms + 1 == pair[1].wall_ms));
         let size: u64 = fs::read_dir(&directory).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum();
@@ -228,6 +227,6 @@ mod tests {
         bytes.extend_from_slice(b"{\"wall_ms\":2,\"lev");
         fs::write(&path, bytes).unwrap();
         EventLog::in_directory(&directory).event(&event(3, "next"));
-        assert_eq!(reader(members.path()).news().unwrap(), [event(1, "whole"), event(3, "next")]);
+        assert_eq!(reader(members.path()).new_events().unwrap(), [event(1, "whole"), event(3, "next")]);
     }
 }

@@ -23,7 +23,7 @@ use crate::{atomic_file, file_name, private_directory};
 pub const MAX_REVISION_BYTES: usize = 16 << 20;
 
 /// Minimum number of revisions that are kept: the current one and nine for a rollback.
-pub const KEPT_REVISIONS: usize = 10;
+pub const RETAINED_REVISIONS: usize = 10;
 
 /// Minimum age of a revision before it is deleted. A commit stores its revision before the cluster state that refers to it.
 const PRUNE_AFTER: Duration = Duration::from_secs(3600);
@@ -109,7 +109,7 @@ impl FileStore {
         }
     }
 
-    /// Deletes revisions beyond the newest [`KEPT_REVISIONS`] that the cluster state does not use and that are older than [`PRUNE_AFTER`]. Called under
+    /// Deletes revisions beyond the newest [`RETAINED_REVISIONS`] that the cluster state does not use and that are older than [`PRUNE_AFTER`]. Called under
     /// the lock.
     fn prune(&self, now: SystemTime, put: Option<&RevisionId>) -> Result<(), StoreError> {
         let Some(cluster_state) = self.read_state()? else { return Ok(()) };
@@ -135,7 +135,7 @@ impl FileStore {
             .filter_map(|(_, path)| Some((fs::metadata(&path).ok()?.modified().ok()?, path)))
             .collect();
         spare.sort_unstable();
-        let kept = KEPT_REVISIONS.saturating_sub(named.len());
+        let kept = RETAINED_REVISIONS.saturating_sub(named.len());
         let surplus = spare.len().saturating_sub(kept);
         for (written, path) in spare.into_iter().take(surplus) {
             if now.duration_since(written).is_ok_and(|age| age > PRUNE_AFTER) {
@@ -387,7 +387,7 @@ mod tests {
         let later = SystemTime::now() + 2 * PRUNE_AFTER;
         store.prune_but(&names[..2].iter().cloned().collect(), later, None).unwrap();
         let kept = store.revisions().await.unwrap();
-        assert!(kept.len() == KEPT_REVISIONS && kept.contains(&names[0]) && kept.contains(&names[1]), "{kept:?}");
+        assert!(kept.len() == RETAINED_REVISIONS && kept.contains(&names[0]) && kept.contains(&names[1]), "{kept:?}");
     }
 
     #[tokio::test]
@@ -404,7 +404,7 @@ mod tests {
         assert_eq!(store.revisions().await.unwrap().len(), 14, "none is an hour old");
         store.prune(SystemTime::now() + 2 * PRUNE_AFTER, None).unwrap();
         let kept = store.revisions().await.unwrap();
-        assert_eq!(kept.len(), KEPT_REVISIONS);
+        assert_eq!(kept.len(), RETAINED_REVISIONS);
         assert!(kept.contains(&RevisionId::new("r00")) && kept.contains(&RevisionId::new("r01")));
     }
 }

@@ -54,7 +54,7 @@ async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().map_err(|why| cannot(&why))?;
     let _group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)));
-    let errors = child.stderr.take().map(ErrorOutput::keep);
+    let errors = child.stderr.take().map(ErrorOutput::tail_only);
     let mut output = Vec::new();
     if let Some(stdout) = child.stdout.take() {
         stdout.take(MAX_BYTES as u64 + 1).read_to_end(&mut output).await.map_err(|why| cannot(&why))?;

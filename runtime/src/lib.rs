@@ -43,8 +43,8 @@ pub use backend::ClusterBackend;
 #[cfg(not(feature = "aws"))]
 pub use backends::BUILT_WITHOUT_EC2;
 pub use backends::{
-    backend_of, backend_of_provider, create_backend, directory_of, find_backend, find_simulated, has_hosts,
-    has_other_hosts, is_simulated, serve,
+    backend_of, backend_of_provider, check_provider, create_backend, directory_of, find_backend, find_simulated,
+    has_hosts, has_other_hosts, is_simulated,
 };
 pub use boot::{BootPaths, Booted, CONTROLLER_LISTENS, boot_machine, manager_state, report_rebalance, run_service};
 pub use clock::{Clock, SystemClock, boot_id};
@@ -55,7 +55,7 @@ pub use controller::{Controller, ControllerExit, IfRunning};
 pub use error::OperatorError;
 pub use event_log::{EVENTS, EventLog, EventReader, EventRecord, EventSink, FORMER_EVENTS};
 pub use file_lock::FileLock;
-pub use file_store::{FileStore, KEPT_REVISIONS, MAX_REVISION_BYTES};
+pub use file_store::{FileStore, MAX_REVISION_BYTES, RETAINED_REVISIONS};
 pub use join_service::JoinService;
 pub use kit_planner::Resume;
 pub use kit_swarm::{Engine, engine_socket};

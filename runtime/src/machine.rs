@@ -171,7 +171,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
+            join: None,
         };
         fs::write(&path, serde_json::to_vec(&document).unwrap()).unwrap();
         assert_eq!(boot_document_at(&path).unwrap(), Some(document));

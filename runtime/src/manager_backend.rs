@@ -43,7 +43,7 @@ pub struct ManagerBackend {
     host: Arc<dyn Host>,
     directory: PathBuf,
     /// The SSH tunnel, if the manager is another machine.
-    way: Option<SshTunnel>,
+    tunnel: Option<SshTunnel>,
     /// The cluster's managers by IP address.
     managers: BTreeMap<IpAddr, Address>,
 }
@@ -51,9 +51,9 @@ pub struct ManagerBackend {
 /// The Docker Engine of a manager.
 pub enum EngineLocation {
     /// The one on this machine.
-    Here(Engine),
+    Local(Engine),
     /// The one on another machine, over SSH.
-    There(SshTunnel),
+    Remote(SshTunnel),
 }
 
 impl ManagerBackend {
@@ -68,11 +68,11 @@ impl ManagerBackend {
         directory: &Path,
         provider: ProviderFactory<'_>,
     ) -> Result<Self, OperatorError> {
-        let (engine, host, way): (Engine, Arc<dyn Host>, _) = match through {
-            EngineLocation::Here(engine) => (engine, Arc::new(ThisMachine::new(crate::machine::BOOT_DOCUMENT)), None),
-            EngineLocation::There(way) => (way.engine(), Arc::new(RemoteMachine), Some(way)),
+        let (engine, host, tunnel): (Engine, Arc<dyn Host>, _) = match through {
+            EngineLocation::Local(engine) => (engine, Arc::new(ThisMachine::new(crate::machine::BOOT_DOCUMENT)), None),
+            EngineLocation::Remote(tunnel) => (tunnel.engine(), Arc::new(RemoteMachine), Some(tunnel)),
         };
-        let at = way.as_ref().map_or_else(|| "this machine".to_owned(), |way| way.to().to_owned());
+        let at = tunnel.as_ref().map_or_else(|| "this machine".to_owned(), |tunnel| tunnel.to().to_owned());
         // The error names the socket.
         let silent = |why: String| {
             OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
@@ -94,17 +94,17 @@ impl ManagerBackend {
         let unfit = |error: kit_swarm::InvalidUid| no_manager(&format!("has an invalid cluster state: {error}"));
         let manager = ManagerEngine::new(engine, uid, services::engine_of_this_machine()).map_err(unfit)?;
         let graph = committed(&manager).await.map_err(|error| silent(error.to_string()))?;
-        let from = if way.is_none() { ProviderAccess::Manager } else { ProviderAccess::Operator };
+        let from = if tunnel.is_none() { ProviderAccess::Manager } else { ProviderAccess::Operator };
         // A manager without the label of its member can answer, too.
         let member = identity.address.unwrap_or_else(|| Address::from("this-manager"));
         let managers = managers_of(&graph);
-        if let Some(way) = &way {
-            way.add_managers(managers.iter().filter(|(_, other)| **other != member).map(|(ip, _)| *ip).collect());
+        if let Some(tunnel) = &tunnel {
+            tunnel.add_managers(managers.iter().filter(|(_, other)| **other != member).map(|(ip, _)| *ip).collect());
         }
         let backend = Self {
             managers,
             provider: provider(&graph, from).unwrap_or_else(|error| Arc::new(UnavailableProvider(error))),
-            directory: match &way {
+            directory: match &tunnel {
                 None => directory.to_owned(),
                 Some(_) => directory.join(file_name::of(&graph.cluster.name)),
             },
@@ -112,7 +112,7 @@ impl ManagerBackend {
             member,
             manager: Arc::new(manager),
             host,
-            way,
+            tunnel,
         };
         backend.must_be(wanted)?;
         Ok(backend)
@@ -153,7 +153,7 @@ impl ManagerBackend {
             manager: Arc::new(manager),
             host: Arc::new(machine.clone()),
             directory,
-            way: None,
+            tunnel: None,
         };
         Ok((backend, graph))
     }
@@ -210,7 +210,7 @@ impl ManagerBackend {
         match wanted.filter(|wanted| *wanted != self.cluster) {
             None => Ok(()),
             Some(wanted) => {
-                let at = self.way.as_ref().map_or("this machine", |way| way.to());
+                let at = self.tunnel.as_ref().map_or("this machine", |tunnel| tunnel.to());
                 let why = format!("{at} is a manager of cluster {}, not of {wanted}", self.cluster);
                 Err(OperatorError::new(codes::NO_CLUSTER, why))
             }
@@ -220,7 +220,7 @@ impl ManagerBackend {
     /// Returns the manager that answers: the chosen one, or another one while that does not answer.
     #[must_use]
     pub fn member(&self) -> &Address {
-        let detour = self.way.as_ref().and_then(SshTunnel::detour);
+        let detour = self.tunnel.as_ref().and_then(SshTunnel::fallback_manager);
         detour.and_then(|ip| self.managers.get(&ip)).unwrap_or(&self.member)
     }
 }
@@ -288,7 +288,7 @@ impl ClusterBackend for ManagerBackend {
     fn clock_now(&self) -> Now {
         let now = SystemClock.now();
         // Times in the manager's files are those of its own clock.
-        let ahead_ms = self.way.as_ref().map_or(0, SshTunnel::ahead_ms);
+        let ahead_ms = self.tunnel.as_ref().map_or(0, SshTunnel::ahead_ms);
         Now { wall_ms: now.wall_ms.saturating_add_signed(ahead_ms), ..now }
     }
 
@@ -308,24 +308,24 @@ impl ClusterBackend for ManagerBackend {
     }
 
     fn has_remote_files(&self) -> bool {
-        self.way.is_some()
+        self.tunnel.is_some()
     }
 
     async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
-        match &self.way {
-            Some(way) if member == self.member() => way.file(&controller_file_path(member, name)).await,
+        match &self.tunnel {
+            Some(tunnel) if member == self.member() => tunnel.file(&controller_file_path(member, name)).await,
             _ => Ok(None),
         }
     }
 
     async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
-        let Some(way) = &self.way else {
+        let Some(tunnel) = &self.tunnel else {
             return Err(
                 "a manager cannot reach the others: run this on your machine, with --via ssh://USER@MANAGER".to_owned()
             );
         };
         let ip = self.managers.iter().find(|(_, address)| *address == member).map(|(ip, _)| *ip);
-        way.install_kitc(ip.filter(|_| member != self.member()), program, sha256).await
+        tunnel.install_kitc(ip.filter(|_| member != self.member()), program, sha256).await
     }
 
     async fn swarm_key(&self) -> Result<Option<ClusterKey>, OperatorError> {
@@ -349,7 +349,7 @@ impl ClusterBackend for ManagerBackend {
     }
 
     fn hosts(&self, member: &Address) -> bool {
-        self.way.is_none() && member == self.member()
+        self.tunnel.is_none() && member == self.member()
     }
 }
 
@@ -403,7 +403,7 @@ impl Host for UnreachableHost {
 struct UnavailableProvider(OperatorError);
 
 impl UnavailableProvider {
-    fn says(&self) -> ProviderError {
+    fn provider_error(&self) -> ProviderError {
         ProviderError { code: self.0.code.to_owned(), message: self.0.message.clone() }
     }
 }
@@ -411,19 +411,19 @@ impl UnavailableProvider {
 #[async_trait]
 impl Provider for UnavailableProvider {
     async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        Err(self.says())
+        Err(self.provider_error())
     }
 
     async fn claim_cluster(&self, _cluster: &str, _uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
-        Err(self.says())
+        Err(self.provider_error())
     }
 
     async fn release_cluster(&self, _cluster: &str, _uid: &ClusterUid) -> Result<(), ProviderError> {
-        Err(self.says())
+        Err(self.provider_error())
     }
 
     async fn list(&self, _uid: &ClusterUid, _ips: &[std::net::IpAddr]) -> Result<Inventory, ProviderError> {
-        Err(self.says())
+        Err(self.provider_error())
     }
 
     async fn send(&self, _uid: &ClusterUid, _call: &Call, _admission: kit_model::Admission<'_>) -> Outcome {
@@ -431,10 +431,10 @@ impl Provider for UnavailableProvider {
     }
 
     async fn remove_resource(&self, _uid: &ClusterUid, _address: &Address) -> Result<(), ProviderError> {
-        Err(self.says())
+        Err(self.provider_error())
     }
 
     async fn remove_volume(&self, _uid: &ClusterUid, _volume: &kit_model::VolumeId) -> Result<(), ProviderError> {
-        Err(self.says())
+        Err(self.provider_error())
     }
 }

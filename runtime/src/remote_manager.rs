@@ -55,7 +55,7 @@ pub(crate) async fn ask_any<M: RemoteManager, T, Answer: Future<Output = Result<
     if !kit_planner::is_formed(&inventory) {
         return Ok(None);
     }
-    let mut said = Vec::new();
+    let mut errors = Vec::new();
     // Slots are workers, which do not have the cluster state.
     let running = inventory.machines.iter().filter(|machine| machine.state == MachineState::Running);
     for member in running.map(|machine| &machine.ownership.address).filter(|address| address.slot().is_none()) {
@@ -65,11 +65,11 @@ pub(crate) async fn ask_any<M: RemoteManager, T, Answer: Future<Output = Result<
         };
         match asked {
             Ok(answer) => return Ok(Some(answer)),
-            Err(why) => said.push(format!("{member}: {why}")),
+            Err(why) => errors.push(format!("{member}: {why}")),
         }
     }
     let message = format!("no manager of {cluster} answers");
-    Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(said))
+    Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(errors))
 }
 
 /// Checks the answer of [`ManagerEngine::store_key`]. Before the Swarm is initialized, there is none.

@@ -27,7 +27,7 @@ pub const MAX_PACE: u32 = 20;
 pub(crate) const PROVIDER: &str = "sim.Provider";
 
 /// File in a cluster's directory with its simulated cloud.
-pub(crate) const KEPT: &str = "cloud.json";
+pub(crate) const BACKEND_FILE: &str = "cloud.json";
 
 /// A cluster on the simulated cloud.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ pub(crate) fn make(graph: &Graph, clouds: &Path) -> Result<SimulatedBackend, Ope
 ///
 /// # Errors
 /// If the simulated cloud cannot be read.
-pub(crate) fn kept(name: &str, clouds: &Path) -> Result<SimulatedBackend, OperatorError> {
+pub(crate) fn load(name: &str, clouds: &Path) -> Result<SimulatedBackend, OperatorError> {
     let directory = clouds.join(file_name::of(name));
     let pace = pace_in(&directory)?;
     let file = SimFile::open_existing(&directory).map_err(|error| unusable(&error))?;
@@ -73,7 +73,7 @@ pub(crate) fn kept(name: &str, clouds: &Path) -> Result<SimulatedBackend, Operat
 /// If the cloud exists with another speed.
 pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorError> {
     let directory = clouds.join(file_name::of(&graph.cluster.name));
-    if !directory.join(KEPT).exists() {
+    if !directory.join(BACKEND_FILE).exists() {
         return Ok(());
     }
     let known = pace_in(&directory)?;
@@ -95,7 +95,7 @@ pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), Operato
 pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorError> {
     let directory = clouds.join(file_name::of(&graph.cluster.name));
     check_pace(graph, clouds, pace)?;
-    if directory.join(KEPT).exists() {
+    if directory.join(BACKEND_FILE).exists() {
         return Ok(());
     }
     let path = directory.join("pace");
@@ -268,7 +268,7 @@ impl Clock for SimulatedClock {
 
 impl SimulatedBackend {
     /// Returns the member or slot in `text`, or the Swarm leader for `leader`.
-    fn meant(&self, text: &str) -> Result<Address, OperatorError> {
+    fn resolve_address(&self, text: &str) -> Result<Address, OperatorError> {
         if text != "leader" {
             return Ok(Address::from(text));
         }
@@ -294,7 +294,7 @@ impl SimulatedBackend {
     /// # Errors
     /// If the machine does not exist, or its state does not allow this fault.
     pub fn inject(&self, text: &str, fault: impl FnOnce(Address) -> CloudFault) -> Result<Address, OperatorError> {
-        let address = self.meant(text)?;
+        let address = self.resolve_address(text)?;
         self.inflict(&fault(address.clone()))?;
         Ok(address)
     }
@@ -307,7 +307,7 @@ impl SimulatedBackend {
         let ip = match text.parse() {
             Ok(ip) => ip,
             Err(_) => {
-                let address = self.meant(text)?;
+                let address = self.resolve_address(text)?;
                 let ip = self
                     .file
                     .with(|cloud| cloud.machines_at(&address).last().and_then(|machine| machine.ip))

@@ -27,7 +27,7 @@ const TIME_LIMIT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Timeout for reading the error output of ssh after it has ended.
-const LAST_WORDS: Duration = Duration::from_secs(1);
+const STDERR_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Connection timeout of ssh, in seconds.
 const CONNECT_S: u32 = 10;
@@ -277,12 +277,12 @@ impl SshTunnel {
 
     /// Returns the other manager that is in use now, if the chosen one does not answer.
     #[must_use]
-    pub fn detour(&self) -> Option<IpAddr> {
+    pub fn fallback_manager(&self) -> Option<IpAddr> {
         held(&self.others).current
     }
 
     fn end(&self) -> Destination {
-        self.detour().map_or_else(|| self.destination.clone(), |ip| self.destination.at(ip))
+        self.fallback_manager().map_or_else(|| self.destination.clone(), |ip| self.destination.at(ip))
     }
 
     /// Returns the manager's Docker Engine.
@@ -324,7 +324,7 @@ impl SshTunnel {
             ssh.args(["-J", &format!("{}{port}", end.host)]);
             there = end.at(ip).host;
         }
-        said(ssh, &there, &format!("{AS_ROOT} {command}"), input).await
+        remote_output(ssh, &there, &format!("{AS_ROOT} {command}"), input).await
     }
 
     /// Reads the file at `path` on the manager. None if it does not exist or is empty.
@@ -339,14 +339,14 @@ impl SshTunnel {
         let mut command = ssh_to(&self.program, &end);
         command.arg("-C");
         let read = format!("{AS_ROOT} sh -c 'test ! -e \"$1\" || exec cat \"$1\"' sh {path}");
-        let content = said(command, &end.host, &read, Stdio::null()).await;
+        let content = remote_output(command, &end.host, &read, Stdio::null()).await;
         let content = content.map_err(|why| format!("cannot read {path}: {why}"))?;
         Ok(Some(content).filter(|content| !content.is_empty()))
     }
 }
 
 /// Runs a program at `host` with `ssh` and returns its output, or the reason of its failure.
-async fn said(mut ssh: Command, host: &str, program: &str, input: Stdio) -> Result<Vec<u8>, String> {
+async fn remote_output(mut ssh: Command, host: &str, program: &str, input: Stdio) -> Result<Vec<u8>, String> {
     ssh.args(["--", host, program]);
     output_of(ssh, input).await
 }
@@ -356,15 +356,15 @@ pub(crate) async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>,
     let mut command = tokio::process::Command::from(command);
     command.kill_on_drop(true);
     command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
-    let unheard = |error: io::Error| error.to_string();
-    let mut ssh = command.spawn().map_err(unheard)?;
-    let (printed, complaint) =
+    let io_message = |error: io::Error| error.to_string();
+    let mut ssh = command.spawn().map_err(io_message)?;
+    let (printed, error_output) =
         tokio::join!(all_of(ssh.stdout.take(), MAX_FILE_BYTES), all_of(ssh.stderr.take(), MAX_STDERR_BYTES));
-    let (printed, complaint) = (printed.map_err(unheard)?, complaint.map_err(unheard)?);
-    if ssh.wait().await.map_err(unheard)?.success() {
+    let (printed, error_output) = (printed.map_err(io_message)?, error_output.map_err(io_message)?);
+    if ssh.wait().await.map_err(io_message)?.success() {
         return Ok(printed);
     }
-    Err(last_words(&String::from_utf8_lossy(&complaint)))
+    Err(last_error_line(&String::from_utf8_lossy(&error_output)))
 }
 
 impl SshProcess {
@@ -383,14 +383,14 @@ impl SshProcess {
             return Err("cannot read the output of ssh".to_owned());
         };
         let line = Self { ssh, _open: stdin };
-        let (tell, told) = mpsc::channel();
+        let (line_sender, line_receiver) = mpsc::channel();
         // Both end with ssh.
-        let (complain, complaint) = mpsc::channel();
+        let (error_sender, error_output) = mpsc::channel();
         thread::spawn(move || {
             let mut bytes = Vec::new();
             let mut stderr = stderr;
             let _ = stderr.by_ref().take(MAX_STDERR_BYTES).read_to_end(&mut bytes);
-            let _ = complain.send(String::from_utf8_lossy(&bytes).into_owned());
+            let _ = error_sender.send(String::from_utf8_lossy(&bytes).into_owned());
             // The rest is discarded, so that it does not block ssh.
             let _ = io::copy(&mut stderr, &mut io::sink());
         });
@@ -400,17 +400,17 @@ impl SshProcess {
             let open = lines.by_ref().take(64).map_while(Result::ok).any(|line| line == OPEN);
             let time = lines.next().and_then(Result::ok).and_then(|line| line.trim().parse::<i64>().ok());
             // After the timeout, the channel is closed.
-            let _ = tell.send(time.filter(|_| open));
+            let _ = line_sender.send(time.filter(|_| open));
         });
-        let outcome = told.recv_timeout(time_limit);
+        let outcome = line_receiver.recv_timeout(time_limit);
         if let Ok(Some(far_s)) = outcome {
             return Ok((line, far_s));
         }
         drop(line);
         let late = outcome.is_err().then(|| format!("no connection within {} s", time_limit.as_secs()));
         // A child process of ssh may keep the pipe open.
-        let said = complaint.recv_timeout(LAST_WORDS).unwrap_or_default();
-        Err(late.unwrap_or_else(|| last_words(&said)))
+        let stderr_text = error_output.recv_timeout(STDERR_TIMEOUT).unwrap_or_default();
+        Err(late.unwrap_or_else(|| last_error_line(&stderr_text)))
     }
 }
 
@@ -459,8 +459,8 @@ fn batch_mode(command: &mut Command) {
 }
 
 /// Returns the last line of ssh's error output.
-pub(crate) fn last_words(said: &str) -> String {
-    let last = said.lines().rev().map(str::trim).find(|line| !line.is_empty());
+pub(crate) fn last_error_line(stderr_text: &str) -> String {
+    let last = stderr_text.lines().rev().map(str::trim).find(|line| !line.is_empty());
     last.unwrap_or("ssh ended without an error message").to_owned()
 }
 
@@ -580,13 +580,13 @@ mod tests {
 
     #[test]
     fn tunnel_stays_open_until_it_is_dropped() {
-        let way = opened("[ \"$1\" = admin@m1 ] && ln -s \"$far\" \"$near\" && exec sh -c \"$2\"", 5_000).unwrap();
-        assert_eq!(way.to(), "ssh://admin@m1/run/d.sock");
-        let socket = way.engine().socket().to_owned();
+        let tunnel = opened("[ \"$1\" = admin@m1 ] && ln -s \"$far\" \"$near\" && exec sh -c \"$2\"", 5_000).unwrap();
+        assert_eq!(tunnel.to(), "ssh://admin@m1/run/d.sock");
+        let socket = tunnel.engine().socket().to_owned();
         assert_eq!(std::fs::read_link(&socket).unwrap(), std::path::Path::new("/run/d.sock"));
         let mode = std::os::unix::fs::MetadataExt::mode(&std::fs::metadata(socket.parent().unwrap()).unwrap());
         assert_eq!(mode & 0o777, 0o700, "only this user has access");
-        drop(way);
+        drop(tunnel);
         assert!(!socket.parent().unwrap().exists());
     }
 
@@ -597,9 +597,9 @@ mod tests {
             "echo >>\"$0.runs\"; run=$(wc -l <\"$0.runs\"); ln -s \"$far-$run\" \"$near\"
              [ \"$run\" = 1 ] && exec sh -c \"$2\" </dev/null || exec sh -c \"$2\"",
         );
-        let way =
+        let tunnel =
             SshTunnel::open_by(ssh.path().join("ssh").as_os_str(), "ssh://m1/d.sock", Duration::from_secs(5)).unwrap();
-        let leads_to = || std::fs::read_link(way.engine().socket()).ok();
+        let leads_to = || std::fs::read_link(tunnel.engine().socket()).ok();
         let until = std::time::Instant::now() + 5 * POLL_INTERVAL;
         while leads_to().as_deref() != Some(Path::new("/d.sock-2")) {
             assert!(std::time::Instant::now() < until, "it leads to {:?}", leads_to());
@@ -614,16 +614,20 @@ mod tests {
             "[ \"$1\" != admin@m1 ] || { [ ! -e \"$0.ran\" ] && : >\"$0.ran\" || exit 255; }
              ln -s \"$1\" \"$near\"; [ \"$1\" = admin@m1 ] && exec sh -c \"$2\" </dev/null || exec sh -c \"$2\"",
         );
-        let way =
+        let tunnel =
             SshTunnel::open_by(ssh.path().join("ssh").as_os_str(), "ssh://admin@m1", Duration::from_secs(5)).unwrap();
         let other: IpAddr = [10, 0, 0, 2].into();
-        way.add_managers(vec![other]);
+        tunnel.add_managers(vec![other]);
         let until = std::time::Instant::now() + 5 * POLL_INTERVAL;
-        while way.detour() != Some(other) {
-            assert!(std::time::Instant::now() < until, "it leads to {:?}", std::fs::read_link(way.engine().socket()));
+        while tunnel.fallback_manager() != Some(other) {
+            assert!(
+                std::time::Instant::now() < until,
+                "it leads to {:?}",
+                std::fs::read_link(tunnel.engine().socket())
+            );
             thread::sleep(Duration::from_millis(50));
         }
-        assert_eq!(std::fs::read_link(way.engine().socket()).unwrap(), Path::new("admin@10.0.0.2"));
+        assert_eq!(std::fs::read_link(tunnel.engine().socket()).unwrap(), Path::new("admin@10.0.0.2"));
     }
 
     #[tokio::test]
@@ -632,26 +636,26 @@ mod tests {
         // The SSH user is not root, but can become root.
         program(&far, "id", "echo 1000");
         program(&far, "sudo", "[ \"$1\" = -n ] && shift && exec \"$@\"");
-        let way =
+        let tunnel =
             SshTunnel::open_by(far.path().join("ssh").as_os_str(), "ssh://admin@m1", Duration::from_secs(5)).unwrap();
-        assert!(way.ahead_ms().abs() < 5_000, "both ends have one clock: {}", way.ahead_ms());
+        assert!(tunnel.ahead_ms().abs() < 5_000, "both ends have one clock: {}", tunnel.ahead_ms());
         std::fs::write(far.path().join("events"), "a\nb").unwrap();
         let path = |name: &str| far.path().join(name).display().to_string();
-        assert_eq!(way.file(&path("events")).await, Ok(Some(b"a\nb".to_vec())));
-        assert_eq!(way.file(&path("nothing")).await, Ok(None));
-        assert!(way.file("/tmp/$(id)").await.unwrap_err().contains("unsupported characters"));
+        assert_eq!(tunnel.file(&path("events")).await, Ok(Some(b"a\nb".to_vec())));
+        assert_eq!(tunnel.file(&path("nothing")).await, Ok(None));
+        assert!(tunnel.file("/tmp/$(id)").await.unwrap_err().contains("unsupported characters"));
 
         program(&far, "sudo", "echo 'sudo: a password is required' >&2; exit 1");
-        let refused = way.file(&path("events")).await.unwrap_err();
+        let refused = tunnel.file(&path("events")).await.unwrap_err();
         assert!(refused.contains("a password is required"), "{refused}");
     }
 
     #[tokio::test]
     async fn kitc_runs_on_other_managers_through_the_named_one() {
         let far = fake_ssh("[ -z \"$near\" ] && echo \"$all\" || exec sh -c \"$2\"");
-        let way = |to| SshTunnel::open_by(far.path().join("ssh").as_os_str(), to, Duration::from_secs(5)).unwrap();
+        let tunnel = |to| SshTunnel::open_by(far.path().join("ssh").as_os_str(), to, Duration::from_secs(5)).unwrap();
         let run = async |to| {
-            String::from_utf8(way(to).run_kitc([10, 0, 0, 2].into(), &["boot", "--state"]).await.unwrap()).unwrap()
+            String::from_utf8(tunnel(to).run_kitc([10, 0, 0, 2].into(), &["boot", "--state"]).await.unwrap()).unwrap()
         };
         let ran = run("ssh://admin@m1.example:2222").await;
         assert!(ran.contains("-p 2222 -J admin@m1.example:2222 -- admin@10.0.0.2 sh -c"), "{ran}");

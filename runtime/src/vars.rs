@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
 use crate::error::OperatorError;
 use crate::file_lock::FileLock;
@@ -144,7 +144,7 @@ impl MetadataSource for VarsSource {
         "vars"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let Some(cluster) = &question.cluster else {
             return Err(MetadataError::new("`meta.vars` needs the name of the cluster, which is not known yet"));
         };

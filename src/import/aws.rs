@@ -28,7 +28,7 @@ pub(crate) struct Aws {
 
     /// Resources to adopt: an address in the file and its EC2 ID
     #[arg(value_name = "ADDRESS=ID", required = true, value_parser = adoption)]
-    things: Vec<(Address, String)>,
+    resources: Vec<(Address, String)>,
 
     #[command(flatten)]
     cluster_args: ClusterArgs,
@@ -64,7 +64,7 @@ impl Aws {
         let provider = provider.map_err(|why| failure(format!("{}: {why}", cluster.name)))?;
         let spec = Revision::of(&graph)?.spec;
         let mut wanted = kit_aws::Adoptions::new();
-        for (address, id) in self.things {
+        for (address, id) in self.resources {
             if let Some(other) = wanted.insert(address.clone(), id.clone()) {
                 return Err(failure(format!("{address} cannot be both {other} and {id}")));
             }
@@ -106,7 +106,7 @@ impl Aws {
     /// Reports that this build does not support EC2.
     #[cfg(not(feature = "aws"))]
     pub(super) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
-        let Self { input: _, things: _, cluster_args: _, yes: _ } = self;
+        let Self { input: _, resources: _, cluster_args: _, yes: _ } = self;
         let why = kit_runtime::BUILT_WITHOUT_EC2;
         Err(Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why))
     }

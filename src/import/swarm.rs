@@ -53,7 +53,7 @@ pub(crate) struct Swarm {
 impl Swarm {
     /// Writes the file, and continues as `kitc apply FILE`.
     pub(super) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let shown = files::shown(&self.file);
+        let shown = files::display_path(&self.file);
         let file = shlex::try_quote(&shown).unwrap_or_default();
         if self.file.exists() {
             let help = format!("choose another name, or continue with `kitc apply {file}`");

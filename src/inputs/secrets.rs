@@ -84,10 +84,11 @@ fn text_of(secret: Secret<'_>) -> Result<String, String> {
             bytes
         }
         Secret::File(path) => {
-            let unreadable = |error: &std::io::Error| format!("`{}` cannot be read: {error}", files::shown(path));
+            let unreadable =
+                |error: &std::io::Error| format!("`{}` cannot be read: {error}", files::display_path(path));
             let file = std::fs::File::open(path).map_err(|error| unreadable(&error))?;
             if file.metadata().map_err(|error| unreadable(&error))?.is_dir() {
-                return Err(format!("`{}` is a directory", files::shown(path)));
+                return Err(format!("`{}` is a directory", files::display_path(path)));
             }
             let mut bytes = Vec::new();
             file.take(MAX_SECRET_BYTES as u64 + 3).read_to_end(&mut bytes).map_err(|error| unreadable(&error))?;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::rc::Rc;
 
-use kit_compiler::{InputSource, Inputs, ParamInput, ParamValue, Parts, Sources};
+use kit_compiler::{InputSource, Inputs, JsonSpans, ParamInput, ParamValue, Sources};
 use kit_graph::{Properties, Value};
 use kit_lang::{Diagnostic, SourceId, Span};
 use toml::Spanned;
@@ -24,7 +24,7 @@ pub(super) fn parameters(inputs: &mut Inputs, sources: &Sources, source: SourceI
         if broken.insert(start_of_line(text, at.start)) {
             let message = format!("invalid TOML: {}", error.message().lines().next().unwrap_or_default());
             wrong.push(
-                Diagnostic::error(codes::BAD_PARAMETERS, place(source, at), message)
+                Diagnostic::error(codes::BAD_PARAMETERS, span_of(source, at), message)
                     .with_help("write a parameter as `name = value`"),
             );
         }
@@ -36,8 +36,8 @@ pub(super) fn parameters(inputs: &mut Inputs, sources: &Sources, source: SourceI
         let read = to_value(value, source, &mut wrong);
         let input = ParamInput {
             value: read.filter(|_| !is_broken).map_or(ParamValue::Refused, ParamValue::Data),
-            name: place(source, name.span()),
-            span: place(source, value.span()),
+            name: span_of(source, name.span()),
+            span: span_of(source, value.span()),
             by: InputSource::File { private },
             parts: Some(parts(value, source)),
         };
@@ -47,7 +47,7 @@ pub(super) fn parameters(inputs: &mut Inputs, sources: &Sources, source: SourceI
     wrong
 }
 
-fn place(source: SourceId, range: Range<usize>) -> Span {
+fn span_of(source: SourceId, range: Range<usize>) -> Span {
     let offset = |at: usize| u32::try_from(at).unwrap_or(u32::MAX);
     Span { source, start: offset(range.start), end: offset(range.end) }
 }
@@ -58,7 +58,7 @@ fn start_of_line(text: &str, at: usize) -> usize {
 }
 
 /// Returns the source positions of a TOML value and the values in it.
-fn parts(value: &Spanned<DeValue<'_>>, source: SourceId) -> Rc<Parts> {
+fn parts(value: &Spanned<DeValue<'_>>, source: SourceId) -> Rc<JsonSpans> {
     let inside = match value.get_ref() {
         DeValue::Array(items) => {
             let named = |(index, item)| (format!("[{index}]"), parts(item, source));
@@ -69,7 +69,7 @@ fn parts(value: &Spanned<DeValue<'_>>, source: SourceId) -> Rc<Parts> {
         }
         _ => Vec::new(),
     };
-    Rc::new(Parts { span: place(source, value.span()), inside })
+    Rc::new(JsonSpans { span: span_of(source, value.span()), inside })
 }
 
 /// Converts a TOML value to a value of the graph. None if it contains an unsupported value; each one adds an error to `wrong`.
@@ -98,7 +98,7 @@ fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, wrong: &mut Vec<Diag
         DeValue::Datetime(_) => "date",
     };
     let found =
-        Diagnostic::error(codes::BAD_PARAMETERS, place(source, value.span()), format!("unsupported value: {none}"));
+        Diagnostic::error(codes::BAD_PARAMETERS, span_of(source, value.span()), format!("unsupported value: {none}"));
     wrong.push(found.with_help("write it as a string, in the syntax of a `.kit` file"));
     None
 }

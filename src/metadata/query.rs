@@ -9,7 +9,7 @@ use kit_lang::{Diagnostic, SourceId, Span};
 
 use crate::codes;
 use crate::console::Console;
-use crate::data_sources::{Asked, DataSourceResolver};
+use crate::data_sources::{AnswerOrigin, DataSourceResolver};
 use crate::failure::Failure;
 use crate::findings::Findings;
 use crate::inputs::InputArgs;
@@ -51,14 +51,14 @@ impl Question {
     pub(super) fn new(
         path: &str,
         file: Option<&Path>,
-        given: &InputArgs,
+        input_args: &InputArgs,
         console: &mut Console,
     ) -> Result<Question, Failure> {
-        Question::read(path, Written::Path, file, given)?.sound(console)
+        Question::read(path, Written::Path, file, input_args)?.validated(console)
     }
 
     /// Returns the query if it has no errors. Prints them otherwise.
-    fn sound(self, console: &mut Console) -> Result<Question, Failure> {
+    fn validated(self, console: &mut Console) -> Result<Question, Failure> {
         let question = self;
         if question.findings.has_errors() {
             formats::show(&question.findings, console);
@@ -67,7 +67,7 @@ impl Question {
         Ok(question)
     }
 
-    fn read(path: &str, by: Written<'_>, file: Option<&Path>, given: &InputArgs) -> Result<Question, Failure> {
+    fn read(path: &str, by: Written<'_>, file: Option<&Path>, input_args: &InputArgs) -> Result<Question, Failure> {
         let written = path.strip_prefix("meta.").unwrap_or(path);
         let mut findings = Findings::default();
         let (name, own) = match file {
@@ -101,7 +101,7 @@ impl Question {
         );
         findings.diagnostics.extend(found.diagnostics);
         findings.omitted += found.omitted;
-        let (inputs, wrong) = given.read(&mut findings.sources);
+        let (inputs, wrong) = input_args.read(&mut findings.sources);
         findings.diagnostics.extend(wrong);
         let file = file.unwrap_or(Path::new("")).to_owned();
         Ok(Question { file, findings, inputs, root, path, begins })
@@ -112,7 +112,7 @@ impl Question {
         &mut self,
         clusters: &Path,
         console: &mut Console,
-    ) -> Result<(Value, Option<Asked>), Failure> {
+    ) -> Result<(Value, Option<AnswerOrigin>), Failure> {
         let mut resolver = DataSourceResolver::new(&self.file, clusters);
         match self.ask(&mut resolver) {
             Some(value) => Ok((value, resolver.into_origins().into_values().next_back())),
@@ -230,8 +230,8 @@ fn is_path(text: &str, written: &str) -> Result<(), Failure> {
 }
 
 /// Returns the answer of a path. None on any error.
-pub(super) fn value_if_any(path: &str, file: Option<&Path>, given: &InputArgs, clusters: &Path) -> Option<Value> {
-    let mut question = Question::read(path, Written::Path, file, given).ok()?;
+pub(super) fn value_if_any(path: &str, file: Option<&Path>, input_args: &InputArgs, clusters: &Path) -> Option<Value> {
+    let mut question = Question::read(path, Written::Path, file, input_args).ok()?;
     if question.findings.has_errors() {
         return None;
     }
@@ -242,10 +242,10 @@ pub(super) fn value_if_any(path: &str, file: Option<&Path>, given: &InputArgs, c
 pub(super) fn checked_value(
     assignment: &str,
     file: &Path,
-    given: &InputArgs,
+    input_args: &InputArgs,
     console: &mut Console,
 ) -> Result<String, Failure> {
     let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
-    let question = Question::read(&format!("{VARS}{name}"), Written::Assignment(assignment), Some(file), given)?;
-    question.sound(console)?.with_answer(value, console)
+    let question = Question::read(&format!("{VARS}{name}"), Written::Assignment(assignment), Some(file), input_args)?;
+    question.validated(console)?.with_answer(value, console)
 }

@@ -18,7 +18,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use kit_graph::Value;
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
 pub(crate) use docker::DockerSource;
 pub(crate) use env::EnvSource;
@@ -40,7 +40,7 @@ type Answer = Result<MetadataAnswer, MetadataError>;
 
 /// Sends each question to its source and returns the results in the same order. A query without an answer within `time` fails;
 /// its thread is abandoned.
-pub(crate) fn query(questions: Vec<(Arc<dyn MetadataSource>, MetadataQuestion)>, time: Duration) -> Vec<Answer> {
+pub(crate) fn query(questions: Vec<(Arc<dyn MetadataSource>, MetadataQuery)>, time: Duration) -> Vec<Answer> {
     let mut answers = Vec::with_capacity(questions.len());
     for batch in questions.chunks(MAX_CONCURRENT) {
         let deadline = Instant::now() + time;
@@ -61,7 +61,7 @@ pub(crate) fn query(questions: Vec<(Arc<dyn MetadataSource>, MetadataQuestion)>,
     answers
 }
 
-fn start((source, question): (Arc<dyn MetadataSource>, MetadataQuestion)) -> Receiver<Answer> {
+fn start((source, question): (Arc<dyn MetadataSource>, MetadataQuery)) -> Receiver<Answer> {
     let (sender, receiver) = mpsc::channel();
     // After a timeout there is no receiver.
     thread::spawn(move || drop(sender.send(source.look_up(&question))));

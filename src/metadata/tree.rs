@@ -45,11 +45,12 @@ pub(super) fn tree(below: &ListArgs, console: &mut Console) -> Result<Exit, Fail
     let found = at(&roots, &below.path)?;
     let mut lines = Vec::new();
     for node in &found {
-        write_node(node, 0, below.of.file.as_deref(), &below.of.given, &mut lines);
+        write_node(node, 0, below.of.file.as_deref(), &below.of.input_args, &mut lines);
     }
     let out = console.out();
     if matches!(below.of.format, Format::Json) {
-        let nodes: Vec<_> = found.iter().map(|node| in_json(node, below.of.file.as_deref(), &below.of.given)).collect();
+        let nodes: Vec<_> =
+            found.iter().map(|node| in_json(node, below.of.file.as_deref(), &below.of.input_args)).collect();
         writeln!(out, "{:#}", serde_json::Value::from(nodes))?;
         return Ok(Exit::Fine);
     }
@@ -128,7 +129,7 @@ fn write_node(
     node: &MetadataNode,
     depth: usize,
     file: Option<&Path>,
-    given: &InputArgs,
+    input_args: &InputArgs,
     lines: &mut Vec<(String, Option<String>)>,
 ) {
     let indent = "  ".repeat(depth);
@@ -137,11 +138,11 @@ fn write_node(
         MetadataKind::Branch(inner) => {
             lines.push((format!("{indent}{}", node.name), doc));
             for node in inner {
-                write_node(node, depth + 1, file, given, lines);
+                write_node(node, depth + 1, file, input_args, lines);
             }
         }
         MetadataKind::Leaf { .. } => {
-            let value = cheap_value(node, file, given).map(|value| match value {
+            let value = cheap_value(node, file, input_args).map(|value| match value {
                 kit_graph::Value::Null => " = none".to_owned(),
                 value => format!(" = {}", super::json(&value)),
             });
@@ -167,19 +168,19 @@ fn declaration(node: &MetadataNode) -> String {
 }
 
 /// Returns the value of a leaf, if it needs no network. None for a secret, and if there is no answer.
-fn cheap_value(node: &MetadataNode, file: Option<&Path>, given: &InputArgs) -> Option<kit_graph::Value> {
+fn cheap_value(node: &MetadataNode, file: Option<&Path>, input_args: &InputArgs) -> Option<kit_graph::Value> {
     let MetadataKind::Leaf { params: None, secret: false, .. } = &node.kind else { return None };
     if !CHEAP.iter().any(|cheap| node.path.starts_with(cheap)) {
         return None;
     }
-    query::value_if_any(&node.path, file, given, &default_state_directory())
+    query::value_if_any(&node.path, file, input_args, &default_state_directory())
 }
 
-fn in_json(node: &MetadataNode, file: Option<&Path>, given: &InputArgs) -> serde_json::Value {
+fn in_json(node: &MetadataNode, file: Option<&Path>, input_args: &InputArgs) -> serde_json::Value {
     let mut entry = json!({ "name": node.name, "path": node.path, "documentation": node.doc });
     match &node.kind {
         MetadataKind::Branch(inner) => {
-            entry["children"] = inner.iter().map(|node| in_json(node, file, given)).collect();
+            entry["children"] = inner.iter().map(|node| in_json(node, file, input_args)).collect();
         }
         MetadataKind::Leaf { ty, params, ambient, secret } => {
             entry["type"] = ty.as_str().into();
@@ -191,7 +192,7 @@ fn in_json(node: &MetadataNode, file: Option<&Path>, given: &InputArgs) -> serde
                     .map(|param| json!({ "name": param.name, "type": param.ty, "default": param.default }))
                     .collect();
             }
-            if let Some(value) = cheap_value(node, file, given) {
+            if let Some(value) = cheap_value(node, file, input_args) {
                 entry["value"] = json!(value);
             }
         }

@@ -13,13 +13,13 @@ pub(super) fn refusal(uri: &Uri, headers: &HeaderMap, local: IpAddr) -> Option<&
     };
     // An absolute URI in the request line overrides the header, so both are checked.
     let named = [host.to_str().ok(), Some(uri.authority().map_or("localhost", |authority| authority.as_str()))];
-    let ours = named.into_iter().all(|named| named.is_some_and(|named| is_ours(named, local)));
+    let ours = named.into_iter().all(|named| named.is_some_and(|named| is_allowed_host(named, local)));
     (!ours).then_some("wrong host in the request: use the IP address of this machine, or localhost\n")
 }
 
 /// Returns true if `host` is localhost, a loopback address or `local`. The port is ignored because it may belong to an SSH
 /// tunnel.
-fn is_ours(host: &str, local: IpAddr) -> bool {
+fn is_allowed_host(host: &str, local: IpAddr) -> bool {
     let (name, port) = match host.strip_prefix('[') {
         Some(rest) => match rest.split_once(']') {
             Some((ip, port)) => (ip, port.strip_prefix(':').or(port.is_empty().then_some("0"))),

@@ -34,7 +34,7 @@ use crate::failure::Failure;
 const MAX_CONNECTIONS: usize = 32;
 
 /// Maximum time for a client to send the request headers.
-const HEAD_WITHIN: Duration = Duration::from_secs(5);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Maximum duration of a connection, including a new observation and a slow transfer.
 const CONNECTION_WITHIN: Duration = Duration::from_secs(20);
@@ -72,7 +72,9 @@ impl Server {
         let started = runtime.and_then(|runtime| {
             std::thread::Builder::new().name("status-server".to_owned()).spawn(move || {
                 if let Err(error) = runtime.block_on(serve(listener, operator, spec, members, stopped)) {
-                    super::say(&format!("warning: the HTTP server stopped: {error}. The controller continues to run"));
+                    super::print_notice(&format!(
+                        "warning: the HTTP server stopped: {error}. The controller continues to run"
+                    ));
                 }
                 runtime.shutdown_background();
             })
@@ -138,7 +140,7 @@ async fn answer(stream: TcpStream, routes: Router, _permit: OwnedSemaphorePermit
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_WITHIN)
+        .header_read_timeout(HEADER_TIMEOUT)
         .max_buf_size(MAX_STATE_BYTES)
         .max_headers(MAX_HEADERS)
         // An idle connection would use up one of the limited number.

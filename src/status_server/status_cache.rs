@@ -78,12 +78,12 @@ async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<Clus
             }
             Err(error) => status.failed = Some(error.in_one_line()),
         }
-        match reader.news() {
-            Ok(news) if !news.is_empty() => {
-                for event in &news {
+        match reader.new_events() {
+            Ok(new_events) if !new_events.is_empty() => {
+                for event in &new_events {
                     *status.counted.entry(level_name(event.report.level)).or_insert(0) += 1;
                 }
-                events.extend(news);
+                events.extend(new_events);
                 events.drain(..events.len().saturating_sub(MAX_EVENTS));
                 status.events = Arc::new(events.clone());
             }

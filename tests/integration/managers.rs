@@ -212,7 +212,7 @@ async fn form(manager: &Manager) -> Graph {
         disk: None,
         data_disk: None,
         spot: false,
-        entry: None,
+        join: None,
     };
     manager.write("boot.json", &serde_json::to_string(&made).expect("JSON"));
     manager.put(Path::new(env!("CARGO_BIN_EXE_kitc")), "/usr/local/bin/kitc");

@@ -24,7 +24,7 @@ pub use disk::Disk;
 #[cfg(feature = "fetch")]
 pub use fetch::{FetchError, Fetcher, Limits, MAX_REDIRECTS};
 pub use files::Files;
-pub use load::{Loaded, MAX_PROGRAM_BYTES, load, load_with_places};
+pub use load::{Loaded, MAX_PROGRAM_BYTES, load, load_with_locations};
 pub use lock::{LOCK_NAME, Lock, MAX_LOCK_BYTES, NoLock, Pin};
 pub use locked::{COPIES_NAME, Locked};
 #[cfg(feature = "fetch")]

@@ -30,11 +30,11 @@ pub fn load(
     files: &dyn Files,
     remotes: &mut dyn Remotes,
 ) -> Findings {
-    load_with_places(sources, root, path, files, remotes).found
+    load_with_locations(sources, root, path, files, remotes).found
 }
 
 /// Like [`load`], but also returns the files and addresses of the modules.
-pub fn load_with_places(
+pub fn load_with_locations(
     sources: &mut Sources,
     root: SourceId,
     path: Option<&Path>,
@@ -176,7 +176,7 @@ impl<'a> Loader<'a> {
             return Err(boxed(Diagnostic::error(codes::NOT_A_FILE, span, message)));
         }
         let bytes = self.files.read(&identity).map_err(|error| self.unreadable(path, file, span, &error))?;
-        self.room_for(bytes.len(), span)?;
+        self.check_limits(bytes.len(), span)?;
         let name = display_path(&self.directory.0, &self.directory.1, &identity);
         let base = Base::Directory(identity.parent().unwrap_or(Path::new("/")).to_owned());
         let source = self.add(name, &bytes, base);
@@ -189,10 +189,10 @@ impl<'a> Loader<'a> {
         if let Some(known) = self.known.get(&identity) {
             return Ok(*known);
         }
-        self.room_for(0, span)?;
+        self.check_limits(0, span)?;
         let bytes = self.remotes.get(url).map_err(|refused| self.refused(refused, span));
         // Each module is requested only once, even if it failed.
-        let source = match bytes.and_then(|bytes| self.room_for(bytes.len(), span).map(|()| bytes)) {
+        let source = match bytes.and_then(|bytes| self.check_limits(bytes.len(), span).map(|()| bytes)) {
             Ok(bytes) => self.add(url.as_str().to_owned(), &bytes, Base::Remote(url.clone())),
             Err(refused) => {
                 self.known.insert(identity, None);
@@ -240,7 +240,7 @@ impl<'a> Loader<'a> {
     }
 
     /// Checks the limits for one more module of the given size.
-    fn room_for(&self, bytes: usize, span: Span) -> Result<(), Refused> {
+    fn check_limits(&self, bytes: usize, span: Span) -> Result<(), Refused> {
         let message = if self.known.len() > MAX_MODULES {
             format!("too many modules: a program can have at most {MAX_MODULES}")
         } else if bytes <= MAX_SOURCE_BYTES && self.bytes + bytes > MAX_PROGRAM_BYTES {

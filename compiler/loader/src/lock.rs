@@ -116,8 +116,8 @@ impl NoLock {
     fn read(bytes: &[u8], error: &serde_json::Error) -> NoLock {
         let before = bytes.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
         let at = before.map(<[u8]>::len).sum::<usize>() + error.column().saturating_sub(1);
-        let said = error.to_string();
-        let reason = said.split(" at line ").next().unwrap_or_default();
+        let reply = error.to_string();
+        let reason = reply.split(" at line ").next().unwrap_or_default();
         // The reported position is after the wrong token. If the message quotes the token, use its last occurrence
         // instead.
         let quoted = reason.strip_prefix('"').and_then(|rest| Some(&reason[..rest.find('"')? + 2]));

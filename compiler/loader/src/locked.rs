@@ -48,7 +48,7 @@ impl Remotes for Locked {
         match read_copy(directory, pin) {
             Ok(Some(bytes)) => Ok(bytes),
             Ok(None) => {
-                let missing = format!("the copy of {url} is missing: {}", shown(&copy(directory, pin)));
+                let missing = format!("the copy of {url} is missing: {}", display_path(&copy(directory, pin)));
                 Err(Refusal::new(codes::NOT_LOCKED, missing).with_help(command))
             }
             Err(refused) => Err(refused.with_help(format!("delete it and {command}"))),
@@ -63,17 +63,18 @@ pub(crate) fn read_lock(directory: &Path) -> Result<Lock, Refusal> {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Lock::default()),
         Err(error) => {
-            return Err(Refusal::new(codes::INVALID_LOCK, format!("{} cannot be read: {error}", shown(&path))));
+            return Err(Refusal::new(codes::INVALID_LOCK, format!("{} cannot be read: {error}", display_path(&path))));
         }
     };
     Lock::parse(&bytes).map_err(|no_lock| {
-        let refusal = Refusal::new(codes::INVALID_LOCK, format!("{} is {}", shown(&path), no_lock.reason)).with_help(
-            "restore it from version control, or delete it and run `kitc lock` to lock the current versions",
-        );
+        let refusal = Refusal::new(codes::INVALID_LOCK, format!("{} is {}", display_path(&path), no_lock.reason))
+            .with_help(
+                "restore it from version control, or delete it and run `kitc lock` to lock the current versions",
+            );
         // Show the position only if the file is valid UTF-8.
         match String::from_utf8(bytes) {
             Ok(text) => {
-                let placed = Placed { name: shown(&path), text: Rc::from(text), at: no_lock.at };
+                let placed = Placed { name: display_path(&path), text: Rc::from(text), at: no_lock.at };
                 Refusal { placed: Some(placed), ..refusal }
             }
             Err(_) => refusal,
@@ -88,12 +89,12 @@ pub(crate) fn read_copy(directory: &Path, pin: &Pin) -> Result<Option<Vec<u8>>, 
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => {
-            return Err(Refusal::new(codes::UNREADABLE, format!("{} cannot be read: {error}", shown(&path))));
+            return Err(Refusal::new(codes::UNREADABLE, format!("{} cannot be read: {error}", display_path(&path))));
         }
     };
     let found = Pin::of(&bytes);
     if found != *pin {
-        let message = format!("{} was modified: {LOCK_NAME} has {pin}, the file has {found}", shown(&path));
+        let message = format!("{} was modified: {LOCK_NAME} has {pin}, the file has {found}", display_path(&path));
         return Err(Refusal::new(codes::LOCK_MISMATCH, message));
     }
     Ok(Some(bytes))
@@ -115,6 +116,6 @@ fn read(path: &Path, limit: usize) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-fn shown(path: &Path) -> String {
+fn display_path(path: &Path) -> String {
     path.to_string_lossy().into_owned()
 }

@@ -31,10 +31,10 @@ pub fn tests_of(path: &Path) -> Option<PathBuf> {
 
 /// Error for a test file without a tested file.
 #[must_use]
-pub fn tested_file_missing(tests: &str, file: &str, place: Span) -> Diagnostic {
+pub fn tested_file_missing(tests: &str, file: &str, original_span: Span) -> Diagnostic {
     Diagnostic::error(
         codes::TESTED_FILE_MISSING,
-        place,
+        original_span,
         format!("`{tests}` contains tests of `{file}`, which does not exist"),
     )
     .with_help("a test file is in the same directory as the tested file: cluster.test.kit tests cluster.kit")
@@ -49,7 +49,7 @@ pub struct Joined {
     /// The tested file.
     pub file: SourceId,
     /// Start of the tested file in the joined text.
-    seam: u32,
+    tested_start: u32,
     /// Length of the omitted byte order mark.
     skipped: u32,
 }
@@ -61,9 +61,9 @@ impl Joined {
         let whole = sources.get(file).map_or("", |source| source.text.as_str());
         let text = whole.strip_prefix(BYTE_ORDER_MARK).unwrap_or(whole);
         let length = |text: &str| u32::try_from(text.len()).unwrap_or(u32::MAX);
-        let (seam, skipped) = (length(tests).saturating_add(1), length(whole) - length(text));
+        let (tested_start, skipped) = (length(tests).saturating_add(1), length(whole) - length(text));
         let root = sources.add(name, format!("{tests}\n{text}"));
-        let joined = Joined { root, file, seam, skipped };
+        let joined = Joined { root, file, tested_start, skipped };
 
         let mut found = Findings { diagnostics: Vec::new(), omitted: 0 };
         let tests_only = kit_lang::parse(tests);
@@ -79,34 +79,34 @@ impl Joined {
     /// Returns the part of the joined text that belongs to the test file.
     #[must_use]
     pub fn tests<'t>(&self, text: &'t str) -> &'t str {
-        text.get(..self.seam.saturating_sub(1) as usize).unwrap_or(text)
+        text.get(..self.tested_start.saturating_sub(1) as usize).unwrap_or(text)
     }
 
     /// Returns true if a position is in the test file.
     #[must_use]
-    pub fn is_of_tests(&self, place: Span) -> bool {
-        place.source == self.root && place.start < self.seam
+    pub fn is_of_tests(&self, original_span: Span) -> bool {
+        original_span.source == self.root && original_span.start < self.tested_start
     }
 
     /// Maps a span of the joined text to the file that contains it.
     #[must_use]
-    pub fn place(&self, span: Span) -> Span {
-        if span.source != self.root || span.start < self.seam {
+    pub fn original_span(&self, span: Span) -> Span {
+        if span.source != self.root || span.start < self.tested_start {
             return span;
         }
-        let place = |at: u32| at.saturating_sub(self.seam) + self.skipped;
-        Span { source: self.file, start: place(span.start), end: place(span.end) }
+        let original_span = |at: u32| at.saturating_sub(self.tested_start) + self.skipped;
+        Span { source: self.file, start: original_span(span.start), end: original_span(span.end) }
     }
 
     /// Maps the spans of diagnostics to the two files.
-    pub fn told(&self, diagnostics: &mut [Diagnostic]) {
+    pub fn map_diagnostics(&self, diagnostics: &mut [Diagnostic]) {
         for diagnostic in diagnostics {
-            diagnostic.span = self.place(diagnostic.span);
+            diagnostic.span = self.original_span(diagnostic.span);
             for label in &mut diagnostic.labels {
-                label.span = self.place(label.span);
+                label.span = self.original_span(label.span);
             }
             for edit in diagnostic.fix.iter_mut().flat_map(|fix| &mut fix.edits) {
-                edit.span = self.place(edit.span);
+                edit.span = self.original_span(edit.span);
             }
         }
     }
@@ -116,7 +116,7 @@ impl Joined {
     #[must_use]
     pub fn of_tests(&self, mut found: Findings) -> Findings {
         found.diagnostics.retain(|one| one.severity == Severity::Error || self.is_of_tests(one.span));
-        self.told(&mut found.diagnostics);
+        self.map_diagnostics(&mut found.diagnostics);
         found
     }
 }

@@ -8,7 +8,7 @@ use crate::types::Ty;
 
 impl Checker<'_> {
     pub(super) fn test(&mut self, module: u16, test: &TestDecl) {
-        for item in &test.given {
+        for item in &test.parameters {
             match item {
                 Item::Field { name, span, value } => self.test_param(module, *name, *span, *value),
                 other => self.misplaced(module, other, "in the parameters of a test"),

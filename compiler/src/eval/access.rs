@@ -42,9 +42,9 @@ impl<'a> Evaluator<'a> {
     }
 
     pub(super) fn field(&mut self, module: u16, expr: ExprId, base: ExprId, name: Name, origin: Origin) -> Value {
-        let asks_presence = std::mem::take(&mut self.asks_presence);
+        let is_presence_test = std::mem::take(&mut self.is_presence_test);
         let value = self.eval(module, base);
-        self.asks_presence = asks_presence;
+        self.is_presence_test = is_presence_test;
         self.at = Some((module, expr));
         let program = self.program;
         let error = Value::new(Data::Error, origin);

@@ -9,7 +9,7 @@ use super::Evaluator;
 use crate::codes;
 use crate::diagnostics;
 use crate::hir::{DefKind, DefRef, Program};
-use crate::json_spans::{self, Parts};
+use crate::json_spans::{self, JsonSpans};
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, Lit, RecordTy, Ty};
 use crate::value::{Data, OriginKind, ResourceConfig, Value, ValueMap, show_value};
@@ -22,7 +22,7 @@ pub(crate) struct ErrorSite {
     /// The place of a value from outside of the file. None for the origin of the value.
     pub(crate) span: Option<Span>,
     /// The places of its parts.
-    pub(crate) parts: Option<Rc<Parts>>,
+    pub(crate) parts: Option<Rc<JsonSpans>>,
     /// The declaration of the type.
     pub(crate) declared: Option<Span>,
 }

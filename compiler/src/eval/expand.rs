@@ -270,7 +270,7 @@ impl<'a> Evaluator<'a> {
         else {
             return;
         };
-        if config.def.module == def.module || !self.foreign.insert(def.module) {
+        if config.def.module == def.module || !self.reported_providers.insert(def.module) {
             return;
         }
         // A component of the standard library is reported at its instance.
@@ -334,9 +334,9 @@ impl<'a> Evaluator<'a> {
     }
 
     /// An origin that is not an expression.
-    pub(crate) fn place_origin(&mut self, span: Span) -> Origin {
-        let index = u32::try_from(self.places.len()).unwrap_or(u32::MAX);
-        self.places.push(span);
+    pub(crate) fn span_origin(&mut self, span: Span) -> Origin {
+        let index = u32::try_from(self.spans.len()).unwrap_or(u32::MAX);
+        self.spans.push(span);
         Origin { kind: OriginKind::Place, module: 0, index }
     }
 }
@@ -853,14 +853,14 @@ impl<'a> Evaluator<'a> {
                 ip
             }
             (ResourceKind::Member, "ip") => match self.member_value(def, resource.index) {
-                Some(member) if self.lacks_own(def, resource.index, name, &member.ip) => {
+                Some(member) if self.is_unset_on_member(def, resource.index, name, &member.ip) => {
                     self.missing_identity(name, origin)
                 }
                 Some(member) => member.ip.clone(),
                 None => Value::new(Data::Error, origin),
             },
             (ResourceKind::Member, "volume") => match self.member_value(def, resource.index) {
-                Some(member) if self.lacks_own(def, resource.index, name, &member.volume) => {
+                Some(member) if self.is_unset_on_member(def, resource.index, name, &member.volume) => {
                     self.missing_identity(name, origin)
                 }
                 Some(member) => match &member.volume.data {
@@ -907,8 +907,8 @@ impl<'a> Evaluator<'a> {
     }
 
     /// True if a member lacks an IP or volume that it sets according to its type: the value is `none`.
-    fn lacks_own(&mut self, def: DefRef, index: u32, field: Name, value: &Value) -> bool {
-        if self.asks_presence || !matches!(value.data, Data::None) {
+    fn is_unset_on_member(&mut self, def: DefRef, index: u32, field: Name, value: &Value) -> bool {
+        if self.is_presence_test || !matches!(value.data, Data::None) {
             return false;
         }
         let population = self.population(def).ok();
@@ -1175,7 +1175,7 @@ impl<'a> Evaluator<'a> {
         let Some(span) = self.member_span(def, index) else { return };
         let fields = self.stack[self.base..].to_vec();
         let machine = Data::Config(Rc::new(ResourceConfig { def: kind, fields }));
-        let mut machine = Value::new(machine, self.place_origin(span));
+        let mut machine = Value::new(machine, self.span_origin(span));
         let site = ErrorSite { span: Some(span), ..ErrorSite::default() };
         // The resolver excludes cycles of type names.
         while let Ty::Alias(alias) = named
@@ -1435,7 +1435,7 @@ impl<'a> Evaluator<'a> {
         let mut records = Vec::with_capacity(population.entries.len());
         for (index, entry) in population.entries.iter().enumerate() {
             let Some(member) = self.member_value(def, u32::try_from(index).unwrap_or(u32::MAX)) else { continue };
-            let here = self.place_origin(program.span(def.module, entry.decl.span));
+            let here = self.span_origin(program.span(def.module, entry.decl.span));
             // The origin of a missing IP or volume is the member.
             let own = |value: &Value| match value.data {
                 Data::None => Value::new(Data::None, here),

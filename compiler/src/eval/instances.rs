@@ -39,7 +39,7 @@ pub(crate) struct OuterContext {
     module: OuterModule,
     base: usize,
     is_quiet: bool,
-    asks_presence: bool,
+    is_presence_test: bool,
 }
 
 impl Evaluator<'_> {
@@ -65,14 +65,14 @@ impl Evaluator<'_> {
         let module = self.enter_module(module);
         let base = std::mem::replace(&mut self.base, self.stack.len());
         let is_quiet = std::mem::take(&mut self.is_quiet);
-        OuterContext { module, base, is_quiet, asks_presence: std::mem::take(&mut self.asks_presence) }
+        OuterContext { module, base, is_quiet, is_presence_test: std::mem::take(&mut self.is_presence_test) }
     }
 
     pub(crate) fn restore(&mut self, outer: OuterContext) {
         self.stack.truncate(self.base);
         self.base = outer.base;
         self.is_quiet = outer.is_quiet;
-        self.asks_presence = outer.asks_presence;
+        self.is_presence_test = outer.is_presence_test;
         self.leave_module(outer.module);
     }
 
@@ -90,7 +90,7 @@ impl Evaluator<'_> {
         if self.program.written(self.current) == module { self.current } else { module }
     }
 
-    fn around(&self, module: u16) -> Option<&Instance> {
+    fn enclosing_instance(&self, module: u16) -> Option<&Instance> {
         self.instances.get(self.program.instance_index(module)?)
     }
 
@@ -100,7 +100,8 @@ impl Evaluator<'_> {
         if let Some(known) = self.instance_of.get(&(resource.def, entry)) {
             return Some(*known);
         }
-        let depth = self.around(resource.def.module).map_or(1, |around| around.depth + 1);
+        let depth =
+            self.enclosing_instance(resource.def.module).map_or(1, |enclosing_instance| enclosing_instance.depth + 1);
         let address = self.address(resource);
         if depth > MAX_INSTANCE_DEPTH || self.instances.len() >= MAX_INSTANCES {
             let span = self.origin_span(origin);
@@ -192,7 +193,7 @@ impl Evaluator<'_> {
 
     /// The place where an instance is declared.
     pub(crate) fn created_at(&self, module: u16) -> Option<Span> {
-        let instance = self.around(module)?;
+        let instance = self.enclosing_instance(module)?;
         (!instance.is_unused).then(|| self.origin_span(instance.origin))
     }
 
@@ -200,7 +201,7 @@ impl Evaluator<'_> {
     pub(crate) fn is_in_unused(&self) -> bool {
         let mut module = self.current;
         // The depth of instances is limited.
-        while let Some(instance) = self.around(module) {
+        while let Some(instance) = self.enclosing_instance(module) {
             if instance.is_unused {
                 return true;
             }
@@ -212,7 +213,7 @@ impl Evaluator<'_> {
     /// The places where an instance and those around it are declared, from the inside.
     pub(crate) fn created_within(&self, mut module: u16) -> Vec<Span> {
         let mut places = Vec::new();
-        while let Some(instance) = self.around(module).filter(|instance| !instance.is_unused) {
+        while let Some(instance) = self.enclosing_instance(module).filter(|instance| !instance.is_unused) {
             places.push(self.origin_span(instance.origin));
             module = instance.origin.module;
         }

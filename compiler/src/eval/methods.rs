@@ -18,7 +18,7 @@ enum Failure {
     None(String),
     Overflow,
     /// Wrong types, which the checker excludes, or values that are not yet known.
-    Unfit,
+    NotApplicable,
 }
 
 /// Reading so many bytes of a string costs as much as visiting a value.
@@ -107,7 +107,7 @@ impl Evaluator<'_> {
             Ok(data) => Value::new(data, origin),
             Err(Failure::None(message)) => self.fail(codes::ARITHMETIC, module, expr, || message, None),
             Err(Failure::Overflow) => self.overflow(module, expr),
-            Err(Failure::Unfit) => match value.first_unresolved() {
+            Err(Failure::NotApplicable) => match value.first_unresolved() {
                 Some(open) => {
                     let open = open.clone();
                     self.undecided(module, base, open, origin)
@@ -144,7 +144,7 @@ fn apply(
             Data::Duration(a.checked_rem_euclid(*b).ok_or(Failure::Overflow)?)
         }
         (_, "min" | "max", Some(other)) => {
-            let order = compare(base, other).ok_or(Failure::Unfit)?;
+            let order = compare(base, other).ok_or(Failure::NotApplicable)?;
             let keep = if name == "min" { order.is_le() } else { order.is_ge() };
             if keep { base.clone() } else { other.clone() }
         }
@@ -159,7 +159,7 @@ fn apply(
         }
         (Data::Cidr(net), "host", Some(Data::Int(number))) => Data::Ip(host(net, *number)?),
         (Data::Cidr(net), "subnet", Some(Data::Int(prefix))) => {
-            let Some(Data::Int(number)) = second else { return Err(Failure::Unfit) };
+            let Some(Data::Int(number)) = second else { return Err(Failure::NotApplicable) };
             Data::Cidr(subnet(net, *prefix, *number)?)
         }
         (Data::Str(text), "contains", Some(Data::Str(part))) => Data::Bool(text.contains(&**part)),
@@ -169,7 +169,7 @@ fn apply(
         (Data::Str(text), "upper", None) => Data::Str(text.to_uppercase().into()),
         (Data::Str(text), "trim", None) => Data::Str(text.trim().into()),
         (Data::Str(text), "replace", Some(Data::Str(from))) => {
-            let Some(Data::Str(to)) = second else { return Err(Failure::Unfit) };
+            let Some(Data::Str(to)) = second else { return Err(Failure::NotApplicable) };
             if from.is_empty() {
                 return Err(Failure::None("an empty string cannot be replaced".to_owned()));
             }
@@ -194,7 +194,7 @@ fn apply(
                 return Err(Failure::None(format!("`distinct` supports at most {MAX_COMPARED} elements")));
             }
             if value.first_unresolved().is_some() || value.has_runtime_value() {
-                return Err(Failure::Unfit);
+                return Err(Failure::NotApplicable);
             }
             let mut kept: Vec<Value> = Vec::new();
             for item in items.iter() {
@@ -211,7 +211,7 @@ fn apply(
                     text.push_str(separator);
                 }
                 if !write_scalar(&item.data, &mut text) {
-                    return Err(Failure::Unfit);
+                    return Err(Failure::NotApplicable);
                 }
                 if text.len() > MAX_TEXT_BYTES {
                     return Err(Failure::None(format!("the string has more than {MAX_TEXT_BYTES} bytes")));
@@ -222,7 +222,7 @@ fn apply(
         (Data::Map(entries), "get", Some(Data::Str(key))) => {
             entries.get(key).map_or(Data::None, |value| value.data.clone())
         }
-        _ => return Err(Failure::Unfit),
+        _ => return Err(Failure::NotApplicable),
     })
 }
 

@@ -28,9 +28,9 @@ impl Evaluator<'_> {
         let is_none = |expr| matches!(program.expr(module, expr), Expr::None);
         let is_own = |expr| matches!(program.expr(module, expr), Expr::Field { name: own::IP | own::VOLUME, .. });
         let compares = matches!(op, BinaryOp::Eq | BinaryOp::NotEq);
-        self.asks_presence = is_own(left) && (op == BinaryOp::Coalesce || (compares && is_none(right)));
+        self.is_presence_test = is_own(left) && (op == BinaryOp::Coalesce || (compares && is_none(right)));
         let a = self.eval(module, left);
-        self.asks_presence = false;
+        self.is_presence_test = false;
         match (op, &a.data) {
             (BinaryOp::And, Data::Bool(false)) | (BinaryOp::Or, Data::Bool(true)) => {
                 return Value::new(a.data, origin);
@@ -69,9 +69,9 @@ impl Evaluator<'_> {
         {
             return self.between(module, &a, (*first, *last), origin);
         }
-        self.asks_presence = compares && is_none(left) && is_own(right);
+        self.is_presence_test = compares && is_none(left) && is_own(right);
         let b = self.eval(module, right);
-        self.asks_presence = false;
+        self.is_presence_test = false;
         if matches!((&a.data, &b.data), (Data::Runtime(_), Data::None) | (Data::None, Data::Runtime(_)))
             && matches!(op, BinaryOp::Eq | BinaryOp::NotEq)
         {

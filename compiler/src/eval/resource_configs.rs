@@ -85,7 +85,7 @@ impl<'a> Evaluator<'a> {
                 };
                 let (span, first) = (program.span(module, *span), program.span(module, *first));
                 self.report.push(|_| diagnostics::field_twice(span, first, program.names.text(*name)));
-                return Err(Value::new(Data::Error, self.place_origin(span)));
+                return Err(Value::new(Data::Error, self.span_origin(span)));
             }
             self.set_once(module, &conditional.items, seen)?;
         }

@@ -50,7 +50,7 @@ pub struct Named {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Known {
     /// The value. In a `for` it has several values, of which these are the first.
-    Values(Vec<Shown>),
+    Values(Vec<DisplayValue>),
     /// Not yet known: depends on this parameter or data source, which is declared at this place.
     Unknown(String, Option<Span>),
     /// Known only at run time, with a description.
@@ -61,7 +61,7 @@ pub enum Known {
 
 /// A value for display.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Shown {
+pub struct DisplayValue {
     /// The source text of the value, shortened if it is long.
     pub text: String,
     /// True for scalar values.
@@ -233,7 +233,7 @@ impl Index {
 
     /// The smallest expression with a type around a position.
     #[must_use]
-    pub fn seen_around(&self, source: kit_lang::SourceId, offset: u32) -> Option<Seen> {
+    pub fn enclosing_expression(&self, source: kit_lang::SourceId, offset: u32) -> Option<Seen> {
         let around = self.expressions(source).filter(|(.., span)| span.start <= offset && offset < span.end);
         let known = around.filter(|(module, expr, _)| self.types.of(*module, *expr).is_some());
         let (module, expr, _) = known.min_by_key(|(.., span)| span.end - span.start)?;
@@ -341,7 +341,7 @@ impl Index {
 }
 
 /// Formats a value for display.
-pub(super) fn shown(program: &Program, value: &Value) -> Shown {
+pub(super) fn shown(program: &Program, value: &Value) -> DisplayValue {
     let is_single = matches!(
         value.data,
         Data::Bool(_)
@@ -354,5 +354,5 @@ pub(super) fn shown(program: &Program, value: &Value) -> Shown {
             | Data::Percent(_)
             | Data::None
     );
-    Shown { text: show_value(program, value), is_single }
+    DisplayValue { text: show_value(program, value), is_single }
 }

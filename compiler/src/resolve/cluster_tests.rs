@@ -36,7 +36,7 @@ impl Resolver<'_> {
                 ast::TestItem::Field(field) => self.test_field(&field, &mut fails_with),
             }
         }
-        Some(TestDecl { name: name?, name_span, given, lets, items, fails_with })
+        Some(TestDecl { name: name?, name_span, parameters: given, lets, items, fails_with })
     }
 
     fn test_name(&mut self, written: &ast::StringExpr, span: TextSpan, others: &[TestDecl]) -> Option<Rc<str>> {

@@ -39,30 +39,33 @@ fn compile_all_ways(declarations: &str, name: &str, text: &str, json: &str) -> V
         let root = sources.add("secret.kit", framed(&format!("{declarations}\n{TYPES}")));
         let mut inputs = Inputs::new();
         give(&mut inputs, &mut sources);
-        let mut said = format!("{inputs:?}");
+        let mut printed = format!("{inputs:?}");
         let done = match compile(&mut sources, root, &inputs) {
             Step::Done(compiled) => {
-                said.push_str(&String::from_utf8(compiled.graph.to_canonical_bytes()).unwrap());
-                write!(said, "{:?}{compiled:?}", compiled.graph.explain("")).unwrap();
+                printed.push_str(&String::from_utf8(compiled.graph.to_canonical_bytes()).unwrap());
+                write!(printed, "{:?}{compiled:?}", compiled.graph.explain("")).unwrap();
                 true
             }
             Step::Failed(findings) => {
-                said.push_str(&show(&sources, &findings));
+                printed.push_str(&show(&sources, &findings));
                 false
             }
             Step::Need(lookups) => panic!("nothing is looked up: {lookups:?}"),
         };
-        sources.iter().filter(|source| !source.name.starts_with("std/")).for_each(|source| said.push_str(&source.text));
-        all.push((done, said));
+        sources
+            .iter()
+            .filter(|source| !source.name.starts_with("std/"))
+            .for_each(|source| printed.push_str(&source.text));
+        all.push((done, printed));
     }
     all
 }
 
 #[track_caller]
 fn assert_hidden(done: bool, declarations: &str, name: &str, text: &str, json: &str) {
-    for (found, said) in compile_all_ways(declarations, name, text, json) {
-        assert_eq!(found, done, "{declarations}\n{said}");
-        assert!(!said.contains(CANARY), "{declarations}\n{said}");
+    for (found, printed) in compile_all_ways(declarations, name, text, json) {
+        assert_eq!(found, done, "{declarations}\n{printed}");
+        assert!(!printed.contains(CANARY), "{declarations}\n{printed}");
     }
 }
 
@@ -139,7 +142,7 @@ fn errors_do_not_show_secrets() {
     // Invalid JSON.
     for broken in [format!("[{text}"), format!("{{\"k\": {json}, \"k\": {json}}}"), format!("{{\"k\": 1.5, {json}}}")] {
         let found = compile_all_ways("param x: map<secret<string>>", "x", &broken, "1");
-        assert!(found.iter().all(|(done, said)| !done && !said.contains(CANARY)), "{broken}\n{found:?}");
+        assert!(found.iter().all(|(done, printed)| !done && !printed.contains(CANARY)), "{broken}\n{found:?}");
     }
 }
 
@@ -168,9 +171,9 @@ fn secret_names_identify_values() {
 fn public_values_are_found() {
     let text = format!("{CANARY}-1");
     let found = compile_all_ways("param x: string\noutput o = x", "x", &text, &format!("\"{text}\""));
-    assert!(found[..4].iter().all(|(done, said)| *done && said.contains(CANARY)));
+    assert!(found[..4].iter().all(|(done, printed)| *done && printed.contains(CANARY)));
     let found = compile_all_ways("param x: int", "x", &text, &format!("\"{text}\""));
-    assert!(found[..4].iter().all(|(done, said)| !done && said.contains(CANARY)));
+    assert!(found[..4].iter().all(|(done, printed)| !done && printed.contains(CANARY)));
 }
 
 /// An error in one of several secrets is at the place of that secret.
@@ -219,9 +222,9 @@ fn text_in_unclosed_strings_is_hidden() {
         let source = sources.add("params.kit", given.clone());
         inputs.params_in_kit(&mut sources, source, true);
         let Step::Failed(findings) = compile(&mut sources, root, &inputs) else { panic!("{given}") };
-        let mut said = show(&sources, &findings);
-        said.push_str(&sources.get(source).unwrap().text);
-        assert!(!said.contains(CANARY), "{given}\n{said}");
+        let mut printed = show(&sources, &findings);
+        printed.push_str(&sources.get(source).unwrap().text);
+        assert!(!printed.contains(CANARY), "{given}\n{printed}");
     }
 }
 

@@ -106,12 +106,12 @@ fn file(lines: usize) -> (String, (usize, usize)) {
     }
     text.push_str("}\n\n");
     let mut number = 0;
-    let mut spoilt = None;
+    let mut broken_at = None;
     let mut count = text.matches('\n').count();
     while count < lines {
-        if count >= lines / 2 && spoilt.is_none() {
+        if count >= lines / 2 && broken_at.is_none() {
             // `let total_N = size + N`: the end of `size`.
-            spoilt = Some((count + 1, format!("let total_{number} = size").len()));
+            broken_at = Some((count + 1, format!("let total_{number} = size").len()));
         }
         let _ = write!(
             text,
@@ -122,7 +122,7 @@ fn file(lines: usize) -> (String, (usize, usize)) {
         count += 12;
         number += 1;
     }
-    (text, spoilt.unwrap_or((0, 0)))
+    (text, broken_at.unwrap_or((0, 0)))
 }
 
 /// Times from an edit to the new diagnostics, sorted: as measured, and scaled to the reference machine. The machine's

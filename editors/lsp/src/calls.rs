@@ -43,7 +43,7 @@ pub(crate) fn incoming(
     for call in calls {
         let program = programs.iter().find(|one| one.urls.get(&one.subject) == Some(&call.location.uri));
         let Some(program) = program else { continue };
-        let Some(from) = around(program, program.subject, call.bytes.0, view.encoding) else { continue };
+        let Some(from) = enclosing_declaration(program, program.subject, call.bytes.0, view.encoding) else { continue };
         match all.iter_mut().find(|known| known.from == from) {
             Some(known) => known.from_ranges.push(call.location.range),
             None => all.push(CallHierarchyIncomingCall { from, from_ranges: vec![call.location.range] }),
@@ -78,11 +78,16 @@ pub(crate) fn outgoing(
 
 /// The declaration of the function named at `span`.
 fn declared_at(program: &Program, span: Span, encoding: Encoding) -> Option<CallHierarchyItem> {
-    around(program, span.source, span.start, encoding)
+    enclosing_declaration(program, span.source, span.start, encoding)
 }
 
 /// The declaration that encloses a position.
-fn around(program: &Program, source: SourceId, offset: u32, encoding: Encoding) -> Option<CallHierarchyItem> {
+fn enclosing_declaration(
+    program: &Program,
+    source: SourceId,
+    offset: u32,
+    encoding: Encoding,
+) -> Option<CallHierarchyItem> {
     let token = crate::view::token_at(&program.tree(source)?, offset)?;
     let decl = token.parent_ancestors().find_map(|node| Decl::cast(node).filter(|decl| decl.name().is_some()));
     let (node, name) = match &decl {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kit_lang::{Diagnostic, Severity};
 use lsp_types::{
-    CodeDescription, Diagnostic as Shown, DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag,
+    CodeDescription, Diagnostic as LspDiagnostic, DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag,
     NumberOrString, Url,
 };
 
@@ -19,8 +19,8 @@ const SOURCE: &str = "kitc";
 const UNNECESSARY: [&str; 3] = ["KIT6001", "KIT6002", "KIT6003"];
 
 /// Diagnostics of a document and its modules, grouped by file.
-pub(crate) fn by_file(program: &Program, encoding: Encoding, pages: &mut Pages) -> BTreeMap<Url, Vec<Shown>> {
-    let mut all: BTreeMap<Url, Vec<Shown>> = BTreeMap::new();
+pub(crate) fn by_file(program: &Program, encoding: Encoding, pages: &mut Pages) -> BTreeMap<Url, Vec<LspDiagnostic>> {
+    let mut all: BTreeMap<Url, Vec<LspDiagnostic>> = BTreeMap::new();
     if let Some(subject) = program.urls.get(&program.subject) {
         all.entry(subject.clone()).or_default();
     }
@@ -34,7 +34,7 @@ pub(crate) fn by_file(program: &Program, encoding: Encoding, pages: &mut Pages) 
 }
 
 /// Converts one diagnostic.
-pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, encoding: Encoding, pages: &mut Pages) -> Shown {
+pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, encoding: Encoding, pages: &mut Pages) -> LspDiagnostic {
     let range = match program.urls.contains_key(&found.span.source) {
         true => program.range(found.span, encoding),
         false => lsp_types::Range::default(),
@@ -52,7 +52,7 @@ pub(crate) fn to_lsp(found: &Diagnostic, program: &Program, encoding: Encoding, 
         None => found.message.clone(),
     };
     let code = found.code.as_str();
-    Shown {
+    LspDiagnostic {
         range,
         severity: Some(match found.severity {
             Severity::Error => DiagnosticSeverity::ERROR,

@@ -91,7 +91,7 @@ fn of_value(view: &View, offset: u32) -> Option<Hover> {
     if token.kind().is_trivia() {
         return None;
     }
-    let seen = index.seen_around(view.source(), offset)?;
+    let seen = index.enclosing_expression(view.source(), offset)?;
     // A multi-line literal says nothing about the word under the cursor.
     if seen.is_literal && view.slice(seen.span.start, seen.span.end).contains('\n') {
         return None;
@@ -105,7 +105,7 @@ fn of_value(view: &View, offset: u32) -> Option<Hover> {
 
 /// A position as text: the line, and the file if it is not the current one.
 fn place(view: &View, span: kit_lang::Span) -> String {
-    let span = view.program.place(span);
+    let span = view.program.original_span(span);
     let line = view.program.range(span, view.encoding).start.line + 1;
     match view.program.sources.get(span.source) {
         Some(source) if span.source != view.source() => format!("{}, line {line}", source.name),
@@ -115,7 +115,7 @@ fn place(view: &View, span: kit_lang::Span) -> String {
 
 /// The documentation of a declaration in any file.
 pub(crate) fn documentation_at(view: &View, declared: kit_lang::Span) -> Option<String> {
-    let declared = view.program.place(declared);
+    let declared = view.program.original_span(declared);
     if declared.source == view.source() {
         return documentation(&view.root(), declared.start);
     }

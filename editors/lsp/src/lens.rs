@@ -14,7 +14,7 @@ const VOTERS: &str = "swarm.Manager";
 pub(crate) fn lenses(state: &mut State, params: CodeLensParams) -> Result<Option<Vec<CodeLens>>, RequestError> {
     let view = View::new(state, &params.text_document.uri)?;
     let Some(index) = view.index() else { return Ok(None) };
-    let own = index.groups().into_iter().filter(|group| view.program.place(group.span).source == view.source());
+    let own = index.groups().into_iter().filter(|group| view.program.original_span(group.span).source == view.source());
     let lenses = own.filter_map(|group| {
         let title = title(&group)?;
         let range = view.range(group.span.start, group.span.end);

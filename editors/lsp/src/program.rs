@@ -47,13 +47,13 @@ pub(crate) struct Program {
 
 impl Program {
     /// Maps a span from the index to the file that contains it.
-    pub(crate) fn place(&self, span: Span) -> Span {
-        self.joined.map_or(span, |joined| joined.place(span))
+    pub(crate) fn original_span(&self, span: Span) -> Span {
+        self.joined.map_or(span, |joined| joined.original_span(span))
     }
 
     /// The span of a declaration; `None` for built-in names.
     pub(crate) fn declared(&self, symbol: &SymbolId) -> Option<Span> {
-        Some(self.place(self.index.as_ref()?.declared(symbol)?))
+        Some(self.original_span(self.index.as_ref()?.declared(symbol)?))
     }
 
     /// The text of a source, without the appended tested file.
@@ -81,14 +81,14 @@ impl Program {
 
     /// Converts a span to an LSP range.
     pub(crate) fn range(&self, span: Span, encoding: Encoding) -> Range {
-        let span = self.place(span);
+        let span = self.original_span(span);
         let text = self.sources.get(span.source).map_or("", |source| source.text.as_str());
         self.lines(span.source).range(text, span.start, span.end, encoding)
     }
 
     /// Converts a span to a URL and range; `None` if the file cannot be opened.
     pub(crate) fn location(&self, span: Span, encoding: Encoding) -> Option<Location> {
-        let span = self.place(span);
+        let span = self.original_span(span);
         let uri = self.urls.get(&span.source)?.clone();
         Some(Location { uri, range: self.range(span, encoding) })
     }

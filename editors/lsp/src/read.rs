@@ -74,7 +74,7 @@ fn checked(
         tracked.note(&directory.join(LOCK_NAME));
         tracked.note(&directory.join(COPIES_NAME));
     }
-    let loaded = kit_loader::load_with_places(sources, root, path, tracked, &mut Locked::for_root(path));
+    let loaded = kit_loader::load_with_locations(sources, root, path, tracked, &mut Locked::for_root(path));
     let mut found = loaded.found;
     let (checked, index) = match check {
         Some(check) => (check.check(sources, root), None),

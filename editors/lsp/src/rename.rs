@@ -156,7 +156,7 @@ fn name_conflict(view: &View, offset: u32, new: &str, kind: SymbolKind) -> Optio
                 SymbolKind::Field | SymbolKind::RuntimeField | SymbolKind::Member | SymbolKind::Output
             )
     })?;
-    let place = view.program.place(same.span);
+    let place = view.program.original_span(same.span);
     let line = view.program.lines(place.source).line_of(place.start) + 1;
     let file = if place.source == view.source() {
         String::new()

@@ -72,7 +72,7 @@ fn references_in(program: &Program, place: &DeclarationSite, encoding: Encoding)
     let Some(index) = &program.index else { return Vec::new() };
     let mut all = Vec::new();
     for name in program.urls.keys().flat_map(|source| index.uses(*source)) {
-        let span = program.place(name.span);
+        let span = program.original_span(name.span);
         let Some(url) = program.urls.get(&span.source) else { continue };
         if span.source != program.subject && (place.only_here || *url != place.url) {
             continue;

@@ -204,9 +204,9 @@ fn remote_modules_come_from_lock_file() {
     );
     client.settle();
     // The changed lock file is read again, which gives a different error.
-    let said = messages(&client, &main);
-    assert_eq!(said.len(), 1, "{said:?}");
-    assert!(!said[0].contains("says nothing"), "{said:?}");
+    let printed = messages(&client, &main);
+    assert_eq!(printed.len(), 1, "{printed:?}");
+    assert!(!printed[0].contains("says nothing"), "{printed:?}");
     assert_eq!(client.end(), Ended::Properly);
 }
 

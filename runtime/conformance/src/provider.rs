@@ -101,18 +101,18 @@ fn request_of(world: &impl CloudWorld, id: &str, generation: u64, ip: u8, has_vo
         disk: None,
         data_disk: None,
         spot: false,
-        entry: None,
+        join: None,
     };
     let (content, ip) = (ContentHash::from("content"), Some(world.ip(ip)));
     MachineRequest {
         token: Token::of_generation(uid, &address, generation),
         machine: world.machine(),
-        request: MachineRequest::hash_of(&address, generation, &content, ip, &boot),
+        hash: MachineRequest::hash_of(&address, generation, &content, ip, &boot),
         address,
         generation,
         content,
         ip,
-        pinned: Arc::default(),
+        reserved_ips: Arc::default(),
         boot,
     }
 }

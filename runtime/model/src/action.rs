@@ -180,12 +180,13 @@ pub struct MachineRequest {
     /// Fixed private IP address. Without one, the machine gets any address that is not in `pinned`.
     pub ip: Option<IpAddr>,
     /// IP addresses of members, which no other machine may get. They are not part of the hash.
-    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub pinned: Arc<BTreeSet<IpAddr>>,
+    #[serde(rename = "pinned", default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub reserved_ips: Arc<BTreeSet<IpAddr>>,
     /// Boot document.
     pub boot: BootDocument,
     /// Hash of the request, as recorded in the cluster state.
-    pub request: ContentHash,
+    #[serde(rename = "request")]
+    pub hash: ContentHash,
 }
 
 impl MachineRequest {

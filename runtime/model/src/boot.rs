@@ -47,8 +47,8 @@ pub struct BootDocument {
     pub spot: bool,
     /// Join ticket and pinned managers. Missing for the first manager, and for machines of a quorum recovery. The sender adds this field, and
     /// it is not part of the hash.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub entry: Option<Box<JoinCredentials>>,
+    #[serde(rename = "entry", default, skip_serializing_if = "Option::is_none")]
+    pub join: Option<Box<JoinCredentials>>,
 }
 
 /// Identifies the disk of a machine, and tells if it may be formatted.

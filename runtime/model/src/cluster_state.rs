@@ -166,8 +166,8 @@ pub struct Operation {
     /// Revision of the machine that it creates.
     pub revision: RevisionId,
     /// Hash of the creation, once it is planned. A controller that renders another request does not send it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub request: Option<ContentHash>,
+    #[serde(rename = "request", default, skip_serializing_if = "Option::is_none")]
+    pub request_hash: Option<ContentHash>,
     /// Machines to terminate. No other machine is ever terminated or loses its volume.
     #[serde(default, rename = "condemned", skip_serializing_if = "BTreeSet::is_empty")]
     pub pending_termination: BTreeSet<MachineId>,
@@ -350,7 +350,7 @@ impl Operation {
             kind,
             generation,
             revision,
-            request: None,
+            request_hash: None,
             pending_termination: BTreeSet::new(),
             rebooted: false,
             availability: None,

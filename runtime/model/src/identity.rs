@@ -91,7 +91,7 @@ text_id!(
     ContentHash
 );
 text_id!(
-    /// Idempotency token of a creation. The same token never creates two things.
+    /// Idempotency token of a creation. The same token never creates two resources.
     Token
 );
 

@@ -42,7 +42,7 @@ pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, Inventory, LiveResource, LoadBalancer, Machine, MachineState,
     OwnershipTags, Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
 };
-pub use metadata::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource, MetadataValue};
+pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
 pub use spec::{

@@ -6,7 +6,7 @@ use kit_graph::{Instance, Value};
 
 /// Query of a data source.
 #[derive(Debug, Clone, PartialEq)]
-pub struct MetadataQuestion {
+pub struct MetadataQuery {
     /// Path after the name of the source: `image` in `meta.aws.image`.
     pub path: String,
     /// Arguments by name, in the order of the declaration.
@@ -99,5 +99,5 @@ pub trait MetadataSource: Send + Sync {
     ///
     /// # Errors
     /// When the source cannot be read. A missing value is not an error.
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError>;
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError>;
 }

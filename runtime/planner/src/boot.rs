@@ -323,7 +323,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
+            join: None,
         }
     }
 

@@ -189,17 +189,17 @@ pub fn machine_request(
         disk: None,
         data_disk: None,
         spot: false,
-        entry: None,
+        join: None,
     };
     Some(MachineRequest {
-        request: MachineRequest::hash_of(address, generation, &content, ip, &boot),
+        hash: MachineRequest::hash_of(address, generation, &content, ip, &boot),
         address: address.clone(),
         generation,
         token,
         machine: Arc::clone(member.map_or(&group.machine, |member| &member.machine)),
         content,
         ip,
-        pinned: Arc::default(),
+        reserved_ips: Arc::default(),
         boot,
     })
 }
@@ -207,7 +207,7 @@ pub fn machine_request(
 /// Returns the request with a changed boot document, and its new hash.
 pub(crate) fn with_boot(mut request: MachineRequest, change: impl FnOnce(&mut BootDocument)) -> MachineRequest {
     change(&mut request.boot);
-    request.request =
+    request.hash =
         MachineRequest::hash_of(&request.address, request.generation, &request.content, request.ip, &request.boot);
     request
 }

@@ -12,4 +12,4 @@ mod simulation;
 pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError};
 pub use fault::{FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_MS, Origin, Shape, Target, parse_time};
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
-pub use run::{CONVERGENCE_BOUND_MS, Line, Recovery, Run, Simulator, Totals, Who};
+pub use run::{CONVERGENCE_BOUND_MS, Line, Recovery, Run, Simulator, TimelineActor, Totals};

@@ -97,7 +97,7 @@ pub struct Recovery {
 
 /// Actor of a timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Who {
+pub enum TimelineActor {
     /// The operator.
     Operator,
     /// The schedule of faults.
@@ -116,7 +116,7 @@ pub struct Line {
     /// Time in milliseconds.
     pub at_ms: u64,
     /// Actor.
-    pub who: Who,
+    pub who: TimelineActor,
     /// Kind of the event, such as `fault`, `leader` or `step`.
     pub kind: String,
     /// Severity.
@@ -216,7 +216,7 @@ impl Timeline {
     pub(crate) fn add(
         &mut self,
         at_ms: u64,
-        who: Who,
+        who: TimelineActor,
         kind: &str,
         level: Level,
         address: Option<&Address>,
@@ -232,7 +232,7 @@ impl Timeline {
     }
 }
 
-impl std::fmt::Display for Who {
+impl std::fmt::Display for TimelineActor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Operator => f.pad("operator"),

@@ -127,11 +127,11 @@ impl<'a> Disk<'a> {
         let failed =
             |why: String| OperatorError::new(codes::NO_VOLUME, format!("disk {} ({shown}): {why}", self.disk.serial));
         let copies = copies.iter().map(|copy| {
-            format!("{} also has the label {}: it is a copy, and is ignored", copy.shown(), self.name.label)
+            format!("{} also has the label {}: it is a copy, and is ignored", copy.display_name(), self.name.label)
         });
         let silent = asked.silent().filter(|disk| disk.number != at.number).map(|disk| {
             let seconds = superblock::READ_TIMEOUT.as_secs();
-            format!("{} did not answer within {seconds} s, and is ignored; it may be defective", disk.shown())
+            format!("{} did not answer within {seconds} s, and is ignored; it may be defective", disk.display_name())
         });
         let mut warnings: Vec<String> = copies.chain(silent).collect();
         if mounted {
@@ -161,7 +161,7 @@ impl<'a> Disk<'a> {
             tools::make(&shown, &self.name.label, &self.name.uuid).await.map_err(failed)?;
         }
         match tools::check(&shown).await.map_err(failed)? {
-            Check::Whole => {}
+            Check::Intact => {}
             Check::Damaged(why) => {
                 let error = failed(format!("its file system is damaged, and was not changed: {why}"));
                 return Err(error.with_help(format!(
@@ -283,9 +283,9 @@ async fn grow(device: &str, warnings: &mut Vec<String>) -> bool {
 /// True if the kernel reports the disk as read-only.
 fn is_read_only(at: &AttachedDisk) -> bool {
     let path = format!("/sys/dev/block/{}:{}/ro", major(at.number), minor(at.number));
-    fs::read_to_string(path).is_ok_and(|said| said.trim() == "1")
+    fs::read_to_string(path).is_ok_and(|printed| printed.trim() == "1")
 }
 
 fn list(disks: &[AttachedDisk]) -> String {
-    disks.iter().map(AttachedDisk::shown).collect::<Vec<_>>().join(", ")
+    disks.iter().map(AttachedDisk::display_name).collect::<Vec<_>>().join(", ")
 }

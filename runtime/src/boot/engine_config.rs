@@ -107,7 +107,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
+            join: None,
         };
         let config = EngineConfig::at(&path);
         assert!(config.add_labels(&document).unwrap());

@@ -62,10 +62,10 @@ impl Machine<'_> {
 
     /// True if Docker listens at its socket, or that is unknown.
     pub(super) async fn engine_listens(&self) -> bool {
-        let heard = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.paths.socket)).await;
-        let nobody =
+        let connection = timeout(CONNECT_TIMEOUT, UnixStream::connect(&self.paths.socket)).await;
+        let is_closed =
             |error: &io::Error| matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused);
-        !matches!(heard, Ok(Err(error)) if nobody(&error))
+        !matches!(connection, Ok(Err(error)) if is_closed(&error))
     }
 
     fn is_ours(&self, identity: &Identity) -> bool {
@@ -221,7 +221,7 @@ mod tests {
 
     #[async_trait]
     impl Services for WrittenDown {
-        async fn keep(&self, _: &Service) -> Result<bool, String> {
+        async fn keep_running(&self, _: &Service) -> Result<bool, String> {
             Ok(false)
         }
 
@@ -249,21 +249,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
-        }
-    }
-
-    fn paths(directory: &Path) -> BootPaths {
-        let at = |name: &str| -> PathBuf { directory.join(name) };
-        BootPaths {
-            document: at("boot.json"),
-            state: at("state"),
-            engine_config: at("daemon.json"),
-            ssh: at("ssh"),
-            units: at("units"),
-            run: at("run"),
-            socket: at("docker.sock"),
-            program: at("kitc"),
+            join: None,
         }
     }
 

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::atomic_file;
 
 /// File on the volume.
-const KEPT: &str = "kit/host-keys.json";
+const KEYS_FILE: &str = "kit/host-keys.json";
 
 /// Maximum size of a key, in bytes. An RSA key of 16,384 bits has 13,000.
 const MAX_KEY_BYTES: usize = 16 << 10;
@@ -37,7 +37,7 @@ impl HostKeys<'_> {
     /// # Errors
     /// If a file cannot be read or written.
     pub(super) fn take_over(&self) -> io::Result<bool> {
-        let kept = self.kept()?;
+        let kept = self.saved()?;
         if kept.0.is_empty() || !self.ssh.is_dir() {
             return Ok(false);
         }
@@ -58,12 +58,12 @@ impl HostKeys<'_> {
     ///
     /// # Errors
     /// If a file cannot be read or written.
-    pub(super) fn keep(&self) -> io::Result<bool> {
+    pub(super) fn save(&self) -> io::Result<bool> {
         let keys = self.of_machine().map_err(|error| at(self.ssh, &error))?;
-        if keys.0.is_empty() || self.kept()? == keys {
+        if keys.0.is_empty() || self.saved()? == keys {
             return Ok(false);
         }
-        let path = self.volume.join(KEPT);
+        let path = self.volume.join(KEYS_FILE);
         let made = path.parent().map_or(Ok(()), fs::create_dir_all);
         let written = made.and_then(|()| atomic_file::replace_private(&path, &serde_json::to_vec(&keys)?));
         written.map_err(|error| at(&path, &error))?;
@@ -71,8 +71,8 @@ impl HostKeys<'_> {
     }
 
     /// Returns the keys on the volume. A damaged file counts as empty, and is replaced.
-    fn kept(&self) -> io::Result<Keys> {
-        let path = self.volume.join(KEPT);
+    fn saved(&self) -> io::Result<Keys> {
+        let path = self.volume.join(KEYS_FILE);
         let bytes = match atomic_file::read_limited(&path, MAX_SAVED_BYTES) {
             Err(error) if error.kind() == io::ErrorKind::FileTooLarge => None,
             read => read.map_err(|error| at(&path, &error))?,
@@ -138,10 +138,10 @@ mod tests {
         let volume = volume.path();
         let first = machine("one");
         let keys = HostKeys { ssh: first.path(), volume };
-        assert_eq!((keys.take_over().unwrap(), keys.keep().unwrap(), keys.keep().unwrap()), (false, true, false));
+        assert_eq!((keys.take_over().unwrap(), keys.save().unwrap(), keys.save().unwrap()), (false, true, false));
         let second = machine("two");
         let keys = HostKeys { ssh: second.path(), volume };
-        assert_eq!((keys.take_over().unwrap(), keys.keep().unwrap()), (true, false));
+        assert_eq!((keys.take_over().unwrap(), keys.save().unwrap()), (true, false));
         assert_eq!(read(&second, "ssh_host_ed25519_key"), "secret one");
         assert_eq!(read(&second, "ssh_host_ed25519_key.pub"), "public one");
         assert_eq!(read(&second, "sshd_config"), "two", "other files are not copied");
@@ -149,7 +149,7 @@ mod tests {
         assert_eq!((mode("ssh_host_ed25519_key"), mode("ssh_host_ed25519_key.pub")), (0o600, 0o644));
         // Keys that were changed on a running machine are kept.
         fs::write(second.path().join("ssh_host_ed25519_key"), "secret three").unwrap();
-        assert!(keys.keep().unwrap());
+        assert!(keys.save().unwrap());
         // A machine that creates its keys at the first start of sshd.
         let third = tempfile::tempdir().unwrap();
         assert!(HostKeys { ssh: third.path(), volume }.take_over().unwrap());
@@ -160,13 +160,13 @@ mod tests {
     fn volume_cannot_change_other_files() {
         let (volume, machine) = (tempfile::tempdir().unwrap(), machine("one"));
         let keys = HostKeys { ssh: machine.path(), volume: volume.path() };
-        let kept = volume.path().join(KEPT);
+        let kept = volume.path().join(KEYS_FILE);
         fs::create_dir(kept.parent().unwrap()).unwrap();
         for bytes in [r#"{"../passwd_key":"x","ssh_host_/../x_key":"x","sshd_config":"x"}"#, "{"] {
             fs::write(&kept, bytes).unwrap();
             assert!(!keys.take_over().unwrap());
             assert_eq!(read(&machine, "sshd_config"), "one");
-            assert!(keys.keep().unwrap(), "a damaged file is replaced");
+            assert!(keys.save().unwrap(), "a damaged file is replaced");
         }
     }
 
@@ -175,8 +175,8 @@ mod tests {
         let (volume, nothing) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let ssh = nothing.path().join("ssh");
         let keys = HostKeys { ssh: &ssh, volume: volume.path() };
-        assert!(!keys.keep().unwrap());
-        HostKeys { ssh: machine("one").path(), volume: volume.path() }.keep().unwrap();
+        assert!(!keys.save().unwrap());
+        HostKeys { ssh: machine("one").path(), volume: volume.path() }.save().unwrap();
         assert!(!keys.take_over().unwrap());
         assert!(!ssh.exists());
     }

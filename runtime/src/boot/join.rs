@@ -35,7 +35,7 @@ pub(super) struct JoinAttempts {
     due: Instant,
     pause: Duration,
     /// The last answer or error.
-    pub(super) said: String,
+    pub(super) last_reply: String,
 }
 
 /// Result of asking all managers.
@@ -60,7 +60,7 @@ struct StoredNonce {
 impl JoinAttempts {
     /// Returns the join requests of the machine with the boot document `document` at `path`. None if it has no join ticket.
     pub(super) fn of(document: &BootDocument, path: &Path) -> Result<Option<Self>, OperatorError> {
-        let Some(entry) = document.entry.as_deref().cloned() else { return Ok(None) };
+        let Some(entry) = document.join.as_deref().cloned() else { return Ok(None) };
         let place = path.with_file_name(NONCE);
         let nonce = nonce_at(&place, document.generation)
             .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", place.display())))?;
@@ -73,12 +73,12 @@ impl JoinAttempts {
             from,
             due: Instant::now(),
             pause: RETRY_INTERVAL.0,
-            said: "no manager was asked yet".to_owned(),
+            last_reply: "no manager was asked yet".to_owned(),
         }))
     }
 
     /// Asks one manager after another. If one returns the address of the leader, that is next. Does nothing before the next attempt is due.
-    pub(super) async fn ask(&mut self) -> JoinOutcome {
+    pub(super) async fn request_join(&mut self) -> JoinOutcome {
         self.request_from_all(&self.request.clone()).await
     }
 
@@ -102,22 +102,22 @@ impl JoinAttempts {
                 }
                 Ok(Answer::Refused { code, message, passes: true }) => {
                     // Only the leader refuses requests.
-                    self.said = format!("{}: {message} ({code})", manager.ip());
+                    self.last_reply = format!("{}: {message} ({code})", manager.ip());
                     break;
                 }
                 // Answers another kind of request.
                 Ok(Answer::Stored | Answer::Orders(_)) => {}
                 Ok(Answer::NotLeader { leader }) => {
-                    self.said = format!("{}: not the Swarm leader", manager.ip());
+                    self.last_reply = format!("{}: not the Swarm leader", manager.ip());
                     prefer(&mut left, leader);
                 }
                 Err(error @ JoinRequestError::NoManager(_)) => {
-                    self.said = format!("{}: {error}", manager.ip());
+                    self.last_reply = format!("{}: {error}", manager.ip());
                 }
                 // The answers of other managers are more useful than connection errors.
                 Err(error) => {
                     if left.len() + 1 == self.managers.len() {
-                        self.said = format!("{}: {error}", manager.ip());
+                        self.last_reply = format!("{}: {error}", manager.ip());
                     }
                 }
             }
@@ -303,12 +303,12 @@ pub(super) mod tests {
                 disk: None,
                 data_disk: None,
                 spot: false,
-                entry: Some(Box::new(JoinCredentials { ticket, pin })),
+                join: Some(Box::new(JoinCredentials { ticket, pin })),
             };
             Self { document, directory, asked, serving }
         }
 
-        fn entering(&self) -> JoinAttempts {
+        fn join_attempts(&self) -> JoinAttempts {
             JoinAttempts::of(&self.document, &self.directory.path().join("boot.json")).unwrap().unwrap()
         }
 
@@ -332,8 +332,10 @@ pub(super) mod tests {
         let elsewhere = |leader| Some(Answer::NotLeader { leader });
         // The first manager does not answer. The second one returns the address of the leader, which is next.
         let managers = Managers::with_answers(vec![None, elsewhere(Some(ip(4))), elsewhere(None), welcome()]).await;
-        let mut entering = managers.entering();
-        let JoinOutcome::Granted(welcomed) = entering.ask().await else { panic!("{}", entering.said) };
+        let mut join_attempts = managers.join_attempts();
+        let JoinOutcome::Granted(welcomed) = join_attempts.request_join().await else {
+            panic!("{}", join_attempts.last_reply)
+        };
         assert_eq!(welcomed.ip, ip(9));
         assert_eq!(managers.asked(), [2, 4]);
         drop(managers);
@@ -341,33 +343,33 @@ pub(super) mod tests {
         // The revision no longer has the leader, which stays until this machine has joined.
         let mut managers = Managers::with_answers(vec![elsewhere(None), welcome()]).await;
         managers.document.manager_ips = vec![ip(1)];
-        managers.document.entry.as_mut().unwrap().pin.ips = vec![ip(1), ip(2)];
-        assert!(matches!(managers.entering().ask().await, JoinOutcome::Granted(_)));
+        managers.document.join.as_mut().unwrap().pin.ips = vec![ip(1), ip(2)];
+        assert!(matches!(managers.join_attempts().request_join().await, JoinOutcome::Granted(_)));
         assert_eq!(managers.asked(), [1, 2]);
         drop(managers);
 
         // Without a leader, all managers are asked once before each pause.
         let managers = Managers::with_answers(vec![elsewhere(None), elsewhere(Some(ip(77))), None]).await;
-        let mut entering = managers.entering();
-        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
+        let mut join_attempts = managers.join_attempts();
+        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
         assert_eq!(managers.asked(), [1, 2]);
-        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
+        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
         assert!(managers.asked().is_empty());
         tokio::time::sleep(RETRY_INTERVAL.0).await;
-        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
+        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
         // The next pause is twice as long.
         tokio::time::sleep(RETRY_INTERVAL.0).await;
-        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
+        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
         assert_eq!(managers.asked(), [1, 2]);
         drop(managers);
 
         // After a temporary error, the same nonce is sent again, also after a crash. A permanent error ends the
         // attempts.
         let managers = Managers::with_answers(vec![refused("no-machine", true), welcome()]).await;
-        assert!(matches!(managers.entering().ask().await, JoinOutcome::NotYet));
-        let mut again = managers.entering();
-        assert!(matches!(again.ask().await, JoinOutcome::NotYet));
-        assert!(again.said.contains("(no-machine)"), "{}", again.said);
+        assert!(matches!(managers.join_attempts().request_join().await, JoinOutcome::NotYet));
+        let mut again = managers.join_attempts();
+        assert!(matches!(again.request_join().await, JoinOutcome::NotYet));
+        assert!(again.last_reply.contains("(no-machine)"), "{}", again.last_reply);
         let nonces: Vec<Nonce> = managers.asked.lock().unwrap().iter().map(|(_, nonce)| nonce.clone()).collect();
         assert!(
             nonces.len() == 2 && nonces[0] == nonces[1],
@@ -375,7 +377,9 @@ pub(super) mod tests {
         );
         drop(managers);
         let managers = Managers::with_answers(vec![refused("other-nonce", false), welcome()]).await;
-        let JoinOutcome::Never(why) = managers.entering().ask().await else { panic!("expected a permanent refusal") };
+        let JoinOutcome::Never(why) = managers.join_attempts().request_join().await else {
+            panic!("expected a permanent refusal")
+        };
         assert!(why.contains("(other-nonce)"), "{why}");
         drop(managers);
 
@@ -384,32 +388,36 @@ pub(super) mod tests {
         let managers =
             Managers::with_answers(vec![elsewhere(Some(ip(4))), None, Some(Answer::Stored), Some(Answer::Stored)])
                 .await;
-        assert!(managers.entering().send_report(&found).await);
+        assert!(managers.join_attempts().send_report(&found).await);
         assert_eq!(managers.asked(), [1, 4]);
         drop(managers);
         let managers = Managers::with_answers(vec![elsewhere(None), None, refused("wrong-ticket", false)]).await;
-        assert!(!managers.entering().send_report(&found).await);
+        assert!(!managers.join_attempts().send_report(&found).await);
         assert_eq!(managers.asked(), [1, 3]);
         drop(managers);
 
         // A server that cannot prove that it is a manager of the Swarm gets no ticket.
         let mut managers = Managers::with_answers(vec![welcome()]).await;
-        if let Some(entry) = &mut managers.document.entry {
+        if let Some(entry) = &mut managers.document.join {
             entry.pin.swarm = "another".to_owned();
         }
-        let mut entering = managers.entering();
-        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
-        assert!(entering.said.contains("not a manager of this Swarm"), "{}", entering.said);
+        let mut join_attempts = managers.join_attempts();
+        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
+        assert!(join_attempts.last_reply.contains("not a manager of this Swarm"), "{}", join_attempts.last_reply);
         assert!(managers.asked().is_empty());
         drop(managers);
         // The Swarm's CA was rotated after the machine was created, so it does not send its ticket, and reports the possible cause.
         let mut managers = Managers::with_answers(vec![welcome()]).await;
-        if let Some(entry) = &mut managers.document.entry {
+        if let Some(entry) = &mut managers.document.join {
             entry.pin.ca = vec![kit_model::CaDigest::of_der(b"the former")];
         }
-        let mut entering = managers.entering();
-        assert!(matches!(entering.ask().await, JoinOutcome::NotYet));
-        assert!(entering.said.contains("the CA was rotated after this machine was created"), "{}", entering.said);
+        let mut join_attempts = managers.join_attempts();
+        assert!(matches!(join_attempts.request_join().await, JoinOutcome::NotYet));
+        assert!(
+            join_attempts.last_reply.contains("the CA was rotated after this machine was created"),
+            "{}",
+            join_attempts.last_reply
+        );
         assert!(managers.asked().is_empty());
     }
 
@@ -417,7 +425,7 @@ pub(super) mod tests {
     async fn machine_without_a_ticket_sends_no_request() {
         let directory = tempfile::tempdir().unwrap();
         let managers = Managers::with_answers(Vec::new()).await;
-        let document = BootDocument { entry: None, ..managers.document.clone() };
+        let document = BootDocument { join: None, ..managers.document.clone() };
         assert!(JoinAttempts::of(&document, &directory.path().join("boot.json")).unwrap().is_none());
         assert!(!directory.path().join(NONCE).exists());
     }

@@ -375,7 +375,7 @@ impl Machine<'_> {
         let decide = if self.force_new_cluster { boot_new_cluster } else { boot };
         let why = match decide(&self.document, &found) {
             BootStep::Start { finding, record, entry } => {
-                self.steps.is("boot-volume", self.state_volume.shown(&self.document));
+                self.steps.is("boot-volume", self.state_volume.display_name(&self.document));
                 return Ok((finding, record, entry));
             }
             BootStep::DiscardSwarm(_) => {
@@ -404,12 +404,14 @@ impl Machine<'_> {
 
     /// Reports to the managers why Docker is not started. A machine without a join ticket cannot prove its identity, and reports nothing.
     async fn send_report(&self, found: BootReport) {
-        let entering = JoinAttempts::of(&self.document, &self.paths.document);
-        let told = match &entering {
-            Ok(Some(entering)) => timeout(REPORT_TIMEOUT, entering.send_report(&found)).await.unwrap_or(false),
+        let join_attempts = JoinAttempts::of(&self.document, &self.paths.document);
+        let last_message = match &join_attempts {
+            Ok(Some(join_attempts)) => {
+                timeout(REPORT_TIMEOUT, join_attempts.send_report(&found)).await.unwrap_or(false)
+            }
             Ok(None) | Err(_) => false,
         };
-        if told {
+        if last_message {
             self.steps.is("boot-told", "reported this to the managers; `kitc status` shows it".to_owned());
         } else {
             self.steps
@@ -460,7 +462,7 @@ impl Machine<'_> {
             self.services.renew_ssh().await?;
             self.steps.did(HOST_KEYS, "restored the SSH host keys of the previous machine".to_owned());
         }
-        if keys.keep().map_err(|error| error.to_string())? {
+        if keys.save().map_err(|error| error.to_string())? {
             self.steps.did(HOST_KEYS, "saved the SSH host keys on the volume".to_owned());
         }
         if is_new {
@@ -489,7 +491,7 @@ impl Machine<'_> {
     async fn start_controller(&mut self) -> Result<(), OperatorError> {
         let failed =
             |why: String| OperatorError::new(codes::REPLICA_NOT_STARTED, format!("cannot start the controller: {why}"));
-        let started = self.services.keep(&controller(&self.paths.program)).await.map_err(failed)?;
+        let started = self.services.keep_running(&controller(&self.paths.program)).await.map_err(failed)?;
         let what = "the controller is running, and starts with the machine".to_owned();
         if started {
             self.steps.did("boot-replica", what)
@@ -501,7 +503,7 @@ impl Machine<'_> {
 
     /// Waits until the machine's node is in the Swarm, and records its ID on the volume.
     async fn come_in(&mut self, entry: SwarmEntry) -> Result<Option<NodeId>, OperatorError> {
-        let mut entering = match entry {
+        let mut join_attempts = match entry {
             SwarmEntry::Join => JoinAttempts::of(&self.document, &self.paths.document)?,
             SwarmEntry::As(_) | SwarmEntry::ForceNewCluster(_) | SwarmEntry::Init | SwarmEntry::NoSwarm => None,
         };
@@ -512,7 +514,7 @@ impl Machine<'_> {
             SwarmEntry::NoSwarm => return Ok(None),
         };
         let begun = Instant::now();
-        let mut told = String::new();
+        let mut last_message = String::new();
         let mut reported = None;
         let node = loop {
             let part = self.part().await?;
@@ -526,13 +528,13 @@ impl Machine<'_> {
                 self.send_report(BootReport::DockerFails(why.clone())).await;
                 reported = Some(Instant::now());
             }
-            let said = match part {
+            let progress = match part {
                 SwarmMembership::Active { node, .. } => break node,
                 SwarmMembership::None if expected.is_some() => {
                     return Err(OperatorError::new(codes::NOT_IN_SWARM, "Docker has lost its Swarm state"));
                 }
-                SwarmMembership::None => match &mut entering {
-                    Some(entering) => self.request_join(entering).await?,
+                SwarmMembership::None => match &mut join_attempts {
+                    Some(join_attempts) => self.request_join(join_attempts).await?,
                     None => "this machine has no join ticket".to_owned(),
                 },
                 SwarmMembership::Locked => return Err(locked()),
@@ -542,13 +544,13 @@ impl Machine<'_> {
             if begun.elapsed() > time_limit {
                 return Err(OperatorError::new(
                     codes::NOT_IN_SWARM,
-                    format!("this machine is not in the Swarm after {} s: {said}", time_limit.as_secs()),
+                    format!("this machine is not in the Swarm after {} s: {progress}", time_limit.as_secs()),
                 )
                 .with_help("run `kitc status` on a manager to see the reason"));
             }
-            if told != said && expected.is_none() {
-                self.steps.is("boot-swarm", said.clone());
-                told = said;
+            if last_message != progress && expected.is_none() {
+                self.steps.is("boot-swarm", progress.clone());
+                last_message = progress;
             }
             sleep(POLL_INTERVAL).await;
         };
@@ -570,11 +572,11 @@ impl Machine<'_> {
     }
 
     /// Sends the join ticket to the managers, and lets Docker join if one accepts it. Returns what the machine waits for.
-    async fn request_join(&mut self, entering: &mut JoinAttempts) -> Result<String, OperatorError> {
-        let welcome = match entering.ask().await {
+    async fn request_join(&mut self, join_attempts: &mut JoinAttempts) -> Result<String, OperatorError> {
+        let welcome = match join_attempts.request_join().await {
             JoinOutcome::Granted(welcome) => welcome,
             JoinOutcome::Secrets(_) | JoinOutcome::NotYet => {
-                return Ok(format!("waiting for a manager to accept the join ticket; {}", entering.said));
+                return Ok(format!("waiting for a manager to accept the join ticket; {}", join_attempts.last_reply));
             }
             JoinOutcome::Never(why) => {
                 return Err(OperatorError::new(

@@ -24,13 +24,13 @@ const REPORT_EVERY: Duration = Duration::from_secs(60);
 impl Machine<'_> {
     /// Starts the service on a spot instance. The machine also works without it.
     pub(super) async fn watch_rebalance(&mut self) {
-        if !self.document.spot || self.document.entry.is_none() {
+        if !self.document.spot || self.document.join.is_none() {
             return;
         }
         let [program, document] = [&self.paths.program, &self.paths.document].map(|path| path.display().to_string());
         let command = vec![program, "boot".to_owned(), "--rebalance".to_owned(), document];
         let service = Service { name: SERVICE, description: "Kit reports rebalance recommendations", command };
-        match self.services.keep(&service).await {
+        match self.services.keep_running(&service).await {
             Ok(true) => self.steps.did("boot-units", format!("{SERVICE}.service reports rebalance recommendations")),
             Ok(false) => {}
             Err(why) => self.steps.warn("boot-units", format!("cannot start {SERVICE}.service: {why}")),

@@ -62,25 +62,25 @@ impl Machine<'_> {
     /// Asks the managers. Without a leader, returns the copy on the volume.
     async fn request_secrets(&mut self) -> Result<Secrets, OperatorError> {
         let copy = self.copy()?;
-        let mut entering = JoinAttempts::of(&self.document, &self.paths.document)?;
+        let mut join_attempts = JoinAttempts::of(&self.document, &self.paths.document)?;
         let begun = Instant::now();
         let time_limit = if copy.is_some() { COPY_AFTER } else { JOIN_TIMEOUT };
-        let mut said = "this machine has no join ticket".to_owned();
-        while let Some(entering) = &mut entering {
-            match entering.request_secrets().await {
+        let mut last_reply = "this machine has no join ticket".to_owned();
+        while let Some(join_attempts) = &mut join_attempts {
+            match join_attempts.request_secrets().await {
                 JoinOutcome::Secrets(secrets) => {
                     self.steps.is("boot-secrets", "got the secrets of the setup script from a manager".to_owned());
                     return Ok(secrets);
                 }
                 JoinOutcome::Never(why) => {
-                    said = why;
+                    last_reply = why;
                     break;
                 }
                 JoinOutcome::Granted(_) | JoinOutcome::NotYet => {}
             }
-            if said != entering.said {
-                said.clone_from(&entering.said);
-                self.steps.is("boot-secrets", format!("waiting for the secrets of the setup script; {said}"));
+            if last_reply != join_attempts.last_reply {
+                last_reply.clone_from(&join_attempts.last_reply);
+                self.steps.is("boot-secrets", format!("waiting for the secrets of the setup script; {last_reply}"));
             }
             if begun.elapsed() > time_limit {
                 break;
@@ -90,11 +90,11 @@ impl Machine<'_> {
         match copy {
             Some(copy) => {
                 let what = "using the previous copy of the setup script's secrets";
-                self.steps.warn("boot-secrets", format!("{what}, because no manager sent them ({said})"));
+                self.steps.warn("boot-secrets", format!("{what}, because no manager sent them ({last_reply})"));
                 Ok(copy)
             }
             None => {
-                let why = format!("no manager sent the secrets of the setup script: {said}");
+                let why = format!("no manager sent the secrets of the setup script: {last_reply}");
                 Err(OperatorError::new(codes::SETUP_FAILED, why)
                     .with_help("run `kitc status` on a manager to see the state of this machine"))
             }

@@ -196,14 +196,14 @@ impl Machine<'_> {
         let unreadable = |error: io::Error| failed(format!("cannot prepare the service: {error}"));
         let former = self.member().progress().map_err(unreadable)?;
         let generation = self.document.generation;
-        let entering = JoinAttempts::of(&self.document, &self.paths.document)?;
-        let entering = entering.ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
+        let join_attempts = JoinAttempts::of(&self.document, &self.paths.document)?;
+        let join_attempts = join_attempts.ok_or_else(|| failed("this machine has no join ticket".to_owned()))?;
         let report = ServiceReport { generation, failure: Some("the machine is booting".to_owned()), removed: None };
         let begun = Instant::now();
         self.steps.is("boot-service", "waiting for the members of the service from a manager".to_owned());
         let time_limit = if former.is_some() { LAST_ORDERS_AFTER } else { JOIN_TIMEOUT };
         let orders = loop {
-            if let Some(orders) = entering.report_service(&report).await {
+            if let Some(orders) = join_attempts.report_service(&report).await {
                 break Some(orders);
             }
             if begun.elapsed() > time_limit {
@@ -234,7 +234,7 @@ impl Machine<'_> {
         let description = "Kit runs the stateful service of this machine";
         let service = Service { name: SERVICE, description, command: command.map(str::to_owned).to_vec() };
         let started =
-            self.services.keep(&service).await.map_err(|why| {
+            self.services.keep_running(&service).await.map_err(|why| {
                 OperatorError::new(codes::SETUP_FAILED, format!("cannot start {SERVICE}.service: {why}"))
             })?;
         let what = "the service is running, and starts with the machine".to_owned();
@@ -291,11 +291,11 @@ impl Member<'_> {
             }
             sleep(STARTING_REPORT_EVERY).await;
         };
-        let entering =
+        let join_attempts =
             JoinAttempts::of(self.document, &paths.document).map_err(|error| io::Error::other(error.message))?;
-        let mut entering = entering.ok_or_else(|| io::Error::other("this machine has no join ticket"))?;
+        let mut join_attempts = join_attempts.ok_or_else(|| io::Error::other("this machine has no join ticket"))?;
         if progress.generation == self.document.generation {
-            entering.follow(&progress.orders);
+            join_attempts.follow(&progress.orders);
         }
         let ends = Arc::new(LastServiceExit { events: Arc::clone(&reporter.events), last: Mutex::default() });
         let mut removed = None;
@@ -317,9 +317,9 @@ impl Member<'_> {
             let is_starting = failure.is_some();
             let report = ServiceReport { generation: self.document.generation, failure, removed: removed.clone() };
             let sent_ms = SystemClock.now().boot_ms;
-            if let Some(orders) = entering.report_service(&report).await {
+            if let Some(orders) = join_attempts.report_service(&report).await {
                 received_ms = sent_ms;
-                entering.follow(&orders);
+                join_attempts.follow(&orders);
                 let next = Progress { generation: self.document.generation, orders, ..progress.clone() };
                 if next.orders != progress.orders || next.generation != progress.generation {
                     // The volume may be full. The next orders are saved again.
@@ -484,7 +484,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: Some(Box::new(JoinCredentials { ticket, pin: pin.clone() })),
+            join: Some(Box::new(JoinCredentials { ticket, pin: pin.clone() })),
         };
         fs::create_dir_all(path("data/kit")).unwrap();
         fs::write(path("boot.json"), serde_json::to_vec(&document).unwrap()).unwrap();

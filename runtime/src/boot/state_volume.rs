@@ -85,7 +85,7 @@ impl StateVolume {
         }
     }
 
-    pub(super) fn shown(&self, document: &BootDocument) -> String {
+    pub(super) fn display_name(&self, document: &BootDocument) -> String {
         let state = self.state.display();
         if document.has_volume {
             format!("the volume is mounted at {state}")

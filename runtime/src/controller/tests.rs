@@ -278,18 +278,18 @@ fn create_machine(authority: Authority) -> Call {
         disk: None,
         data_disk: None,
         spot: false,
-        entry: None,
+        join: None,
     };
     let instance = kit_graph::Instance { kind: "sim.Machine".to_owned(), properties: kit_graph::Properties::new() };
     let request = MachineRequest {
         token: Token::of_generation(&"u".into(), &address, Generation(4)),
-        request: MachineRequest::hash_of(&address, Generation(4), &"c".into(), None, &boot),
+        hash: MachineRequest::hash_of(&address, Generation(4), &"c".into(), None, &boot),
         address: address.clone(),
         generation: Generation(4),
         machine: Arc::new(instance),
         content: ContentHash::from("c"),
         ip: None,
-        pinned: Arc::default(),
+        reserved_ips: Arc::default(),
         boot,
     };
     Call { address, authority, action: Action::CreateMachine(Arc::new(request)), ..call(1) }
@@ -315,11 +315,11 @@ async fn new_machine_gets_ticket_except_during_recovery() {
     assert_eq!(outcome(executor.send(call.clone()).await), Outcome::Done);
     let Action::CreateMachine(request) = &call.action else { panic!("expected a request for a machine") };
     // Only the join data was added.
-    let expected = BootDocument { entry: Some(Box::new(entry)), ..request.boot.clone() };
+    let expected = BootDocument { join: Some(Box::new(entry)), ..request.boot.clone() };
     assert_eq!(world.told.lock().unwrap().take(), Some(expected));
     executor.publish(LeaseGuard::recovery(10_000));
     assert_eq!(outcome(executor.send(create_machine(Authority::Recovery)).await), Outcome::Done);
-    assert_eq!(world.told.lock().unwrap().take().unwrap().entry, None);
+    assert_eq!(world.told.lock().unwrap().take().unwrap().join, None);
 }
 
 #[tokio::test]
@@ -334,52 +334,52 @@ async fn machine_without_ticket_is_not_created() {
 }
 
 #[derive(Default)]
-struct Heard(Mutex<Vec<EventRecord>>);
+struct EventRecorder(Mutex<Vec<EventRecord>>);
 
-impl EventSink for Heard {
+impl EventSink for EventRecorder {
     fn event(&self, event: &EventRecord) {
         self.0.lock().unwrap().push(event.clone());
     }
 }
 
-impl Heard {
+impl EventRecorder {
     fn kinds(&self) -> Vec<String> {
         self.0.lock().unwrap().iter().map(|event| event.report.kind.clone()).collect()
     }
 }
 
 /// Runs a controller for this time.
-async fn run_for(world: &Arc<World>, how_long: Duration) -> Arc<Heard> {
+async fn run_for(world: &Arc<World>, how_long: Duration) -> Arc<EventRecorder> {
     let directory = tempfile::tempdir().unwrap();
-    let heard = Arc::new(Heard::default());
+    let recorded = Arc::new(EventRecorder::default());
     let controller = Controller {
         member: Address::from("managers.m1"),
         context: context(world, directory.path()),
         state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
         policy: Policy::default(),
-        events: Arc::clone(&heard) as _,
+        events: Arc::clone(&recorded) as _,
     };
     let (stop, stopping) = watch::channel(false);
     let running = tokio::spawn(controller.run(IfRunning::Exit, stopping));
     sleep(how_long).await;
     stop.send(true).unwrap();
     assert!(matches!(running.await.unwrap().unwrap(), ControllerExit::Stopped));
-    heard
+    recorded
 }
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_a_task_counts_as_a_failed_request() {
     let world = Arc::new(World { look_that_panics: 1, tick_ms: 500, ..World::default() });
-    let heard = run_for(&world, Duration::from_secs(60)).await;
+    let recorded = run_for(&world, Duration::from_secs(60)).await;
     assert!(world.looks.load(Ordering::SeqCst) > 3, "it continues to observe");
-    assert!(!heard.kinds().contains(&"restart".to_owned()), "{:?}", heard.kinds());
+    assert!(!recorded.kinds().contains(&"restart".to_owned()), "{:?}", recorded.kinds());
 }
 
 #[tokio::test(start_paused = true)]
 async fn panic_in_the_main_loop_restarts_it() {
     let world = Arc::new(World { state_that_panics: 5, tick_ms: 500, ..World::default() });
-    let heard = run_for(&world, Duration::from_secs(60)).await;
-    let kinds = heard.kinds();
+    let recorded = run_for(&world, Duration::from_secs(60)).await;
+    let kinds = recorded.kinds();
     assert_eq!(kinds.iter().filter(|kind| *kind == "restart").count(), 1, "{kinds:?}");
     assert_eq!(kinds.iter().filter(|kind| *kind == "started").count(), 2, "{kinds:?}");
     assert!(world.states.load(Ordering::SeqCst) > 10, "it continues");
@@ -393,7 +393,7 @@ async fn only_one_controller_runs_for_a_member() {
         context: context(&Arc::new(World::default()), directory.path()),
         state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
         policy: Policy::default(),
-        events: Arc::new(Heard::default()),
+        events: Arc::new(EventRecorder::default()),
     };
     let (stop, stopping) = watch::channel(false);
     let first = tokio::spawn(controller().run(IfRunning::Exit, stopping.clone()));

@@ -34,9 +34,9 @@ impl BootReports {
     /// Stores the report of a machine. Returns true if it is new and must be logged.
     pub(crate) fn record(&self, address: &Address, generation: Generation, found: BootReport) -> bool {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|_, told| told.is_valid());
+        kept.retain(|_, reported| reported.is_valid());
         let now = Instant::now();
-        let last = kept.remove(address).and_then(|told| told.last);
+        let last = kept.remove(address).and_then(|reported| reported.last);
         let is_notable = last.as_ref().is_none_or(|(at, before)| *before != found && at.elapsed() >= LOG_INTERVAL);
         let last = if is_notable { Some((now, found.clone())) } else { last };
         kept.insert(address.clone(), LastReport { received: now, generation, found, last });
@@ -44,9 +44,9 @@ impl BootReports {
     }
 
     /// Deletes the reports of machines for which `is_there` is false.
-    pub(crate) fn keep(&self, is_there: impl Fn(&Address, Generation) -> bool) {
+    pub(crate) fn retain(&self, is_there: impl Fn(&Address, Generation) -> bool) {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|address, told| is_there(address, told.generation));
+        kept.retain(|address, reported| is_there(address, reported.generation));
     }
 
     /// Deletes the report of a member whose machine joins the Swarm.
@@ -57,8 +57,8 @@ impl BootReports {
     /// Returns all valid reports.
     pub(crate) fn all(&self) -> Vec<(Address, BootReport)> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let valid = kept.iter().filter(|(_, told)| told.is_valid());
-        valid.map(|(address, told)| (address.clone(), told.found())).collect()
+        let valid = kept.iter().filter(|(_, reported)| reported.is_valid());
+        valid.map(|(address, reported)| (address.clone(), reported.found())).collect()
     }
 }
 
@@ -93,9 +93,9 @@ mod tests {
         assert!(findings.record(&address, MADE, found.clone()));
         assert!(!findings.clone().record(&address, MADE, found.clone()), "nothing has changed");
         assert_eq!(findings.all(), [(address.clone(), found.clone())]);
-        findings.keep(|_, generation| generation == MADE);
+        findings.retain(|_, generation| generation == MADE);
         assert_eq!(findings.all().len(), 1);
-        findings.keep(|_, generation| generation == Generation(5));
+        findings.retain(|_, generation| generation == Generation(5));
         assert_eq!(findings.all(), []);
         findings.record(&address, MADE, found.clone());
         findings.forget(&address);
@@ -110,14 +110,14 @@ mod tests {
     async fn changing_reports_are_logged_once_a_minute() {
         let (findings, address) = (BootReports::default(), Address::from("managers.m2"));
         let found = |number: u64| BootReport::Refused(format!("the disk {number}"));
-        let mut told = 0;
+        let mut reported = 0;
         for second in 0..180 {
-            told += usize::from(findings.record(&address, Generation(second % 2), found(second)));
+            reported += usize::from(findings.record(&address, Generation(second % 2), found(second)));
             // Only the last report counts.
             assert_eq!(findings.all(), [(address.clone(), found(second))]);
             tokio::time::advance(Duration::from_secs(1)).await;
         }
-        assert_eq!(told, 3);
+        assert_eq!(reported, 3);
         // Findings that were not reported before, and still apply, are reported now.
         assert!(findings.record(&address, MADE, found(0)));
         assert!(!findings.record(&address, MADE, found(1)));

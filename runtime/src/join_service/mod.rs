@@ -126,14 +126,14 @@ impl JoinService {
             Arc::clone(&refusals),
             self.findings.clone(),
         );
-        let counter = Arc::new(JoinQueue { asked, refusals });
+        let counter = Arc::new(JoinQueue { requests: asked, refusals });
         // Both end together.
         tokio::join!(join_worker.work(asking), join_protocol::serve(listener, self.certificates.clone(), counter));
     }
 
     /// Listens at the machine's IP address, once it has that.
     async fn listen(&self) -> (IpAddr, TcpListener) {
-        let mut told = false;
+        let mut reported = false;
         loop {
             let failed = match own_address::of_manager(&self.document) {
                 Ok(own) => match TcpListener::bind((own, PORT)).await {
@@ -142,10 +142,10 @@ impl JoinService {
                 },
                 Err(error) => error.message,
             };
-            if !told {
+            if !reported {
                 let what = format!("new machines cannot join through this manager: {failed}");
                 self.reporter.emit(Level::Warn, "tickets", None, what);
-                told = true;
+                reported = true;
             }
             sleep(LISTEN_EVERY).await;
         }
@@ -154,7 +154,7 @@ impl JoinService {
 
 /// Queue for requests, which are answered one after another.
 pub(crate) struct JoinQueue {
-    pub(crate) asked: mpsc::Sender<QueuedRequest>,
+    pub(crate) requests: mpsc::Sender<QueuedRequest>,
     pub(crate) refusals: Arc<Refusals>,
 }
 
@@ -164,7 +164,7 @@ impl JoinHandler for JoinQueue {
         let (answer, answered) = oneshot::channel();
         let busy =
             || Answer::Refused { code: "busy".to_owned(), message: "the manager is busy".to_owned(), passes: true };
-        if self.asked.try_send(QueuedRequest { request, from, answer }).is_err() {
+        if self.requests.try_send(QueuedRequest { request, from, answer }).is_err() {
             return busy();
         }
         answered.await.unwrap_or_else(|_| busy())

@@ -21,25 +21,25 @@ type Refusal = (IpAddr, Option<Address>, String);
 /// Recently logged refusals.
 pub(crate) struct Refusals {
     reporter: Arc<EventReporter>,
-    told: Mutex<BTreeMap<Refusal, u64>>,
+    reported: Mutex<BTreeMap<Refusal, u64>>,
 }
 
 impl Refusals {
     pub(crate) fn of(reporter: Arc<EventReporter>) -> Self {
-        Self { reporter, told: Mutex::default() }
+        Self { reporter, reported: Mutex::default() }
     }
 
     /// Logs the refusal of a request from `from`. `address` is the member if the request had a valid ticket.
     pub(crate) fn emit(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
         let now_ms = self.reporter.clock.now().boot_ms;
         {
-            let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
-            told.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < LOG_INTERVAL_MS);
+            let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+            reported.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < LOG_INTERVAL_MS);
             let key = (from, address.cloned(), code.to_owned());
-            if told.contains_key(&key) || told.len() >= MAX_LOGGED {
+            if reported.contains_key(&key) || reported.len() >= MAX_LOGGED {
                 return;
             }
-            told.insert(key, now_ms);
+            reported.insert(key, now_ms);
         }
         let what = format!("refused the join request from {from}: {why} ({code})");
         self.reporter.report_with_code(Level::Warn, "ticket-refused", address, what, Some(codes::TICKET_REFUSED));

@@ -344,8 +344,11 @@ impl TestService {
         let (asked, asking) = mpsc::channel(MAX_WAITING);
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let at = listener.local_addr().unwrap();
-        let serving =
-            join_protocol::serve(listener, directory.path().to_owned(), Arc::new(JoinQueue { asked, refusals }) as _);
+        let serving = join_protocol::serve(
+            listener,
+            directory.path().to_owned(),
+            Arc::new(JoinQueue { requests: asked, refusals }) as _,
+        );
         let running = vec![tokio::spawn(join_worker.work(asking)), tokio::spawn(serving)];
         Self { world, at, pin, findings, running, _directory: directory }
     }
@@ -374,7 +377,7 @@ impl TestService {
     }
 
     /// Returns the logged refusals: member, code and message.
-    fn told(&self) -> Vec<(Option<String>, Option<String>, String)> {
+    fn reported(&self) -> Vec<(Option<String>, Option<String>, String)> {
         let events = self.world.events.lock().unwrap();
         let refused = events.iter().filter(|event| event.report.kind == "ticket-refused");
         refused
@@ -428,19 +431,22 @@ async fn ticket_use_is_committed_before_the_answer() {
     service.world.results_are_unknown.store(true, Ordering::SeqCst);
     assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await, ("not-known".to_owned(), true));
     service.world.results_are_unknown.store(false, Ordering::SeqCst);
-    let Answer::Granted(welcome) = service.ask(102, &request("managers.m2", M2, 1)).await else { panic!("refused") };
-    assert_eq!(welcome.token.expose(), "SWMTKN-1-x-Manager-0");
-    assert_eq!((welcome.ip, welcome.managers), (ip(102), vec![ip(101), ip(102), ip(103)]));
+    let Answer::Granted(grant) = service.ask(102, &request("managers.m2", M2, 1)).await else { panic!("refused") };
+    assert_eq!(grant.token.expose(), "SWMTKN-1-x-Manager-0");
+    assert_eq!((grant.ip, grant.managers), (ip(102), vec![ip(101), ip(102), ip(103)]));
     let cluster_state = service.cluster_state().await;
     assert_eq!(cluster_state.redeemed[&"managers.m2".into()].nonce, Nonce::new([1; 16]).hash());
     // The same machine may repeat its request. Another one is refused.
     assert!(matches!(service.ask(102, &request("managers.m2", M2, 1)).await, Answer::Granted(_)));
     assert_eq!(service.cluster_state().await, cluster_state, "the cluster state does not change again");
     assert_eq!(service.refused(102, &request("managers.m2", M2, 2)).await, ("other-nonce".to_owned(), false));
-    let told = service.told();
+    let reported = service.reported();
     let (address, code) = (Some("managers.m2".to_owned()), Some("KIT8047".to_owned()));
-    assert!(told.iter().any(|one| one.0 == address && one.1 == code && one.2.contains("(other-nonce)")), "{told:?}");
-    assert!(told.iter().all(|one| one.2.contains("127.0.0.102")), "{told:?}");
+    assert!(
+        reported.iter().any(|one| one.0 == address && one.1 == code && one.2.contains("(other-nonce)")),
+        "{reported:?}"
+    );
+    assert!(reported.iter().all(|one| one.2.contains("127.0.0.102")), "{reported:?}");
     // Neither the log nor the cluster state has a secret.
     let everything = service.all_events() + &serde_json::to_string(&cluster_state).unwrap();
     let shown = serde_json::to_value(request("managers.m2", M2, 1)).unwrap();
@@ -476,19 +482,19 @@ async fn invalid_tickets_are_refused_and_logged() {
     assert_eq!(answers.4, never("wrong-ticket"));
     assert!(service.cluster_state().await.redeemed.is_empty());
     // Without a valid ticket, the member in the request is not logged.
-    let told = service.told();
-    let named = |word: &str| told.iter().filter(|one| one.2.contains(word)).all(|one| one.0.is_some());
-    assert!(named("(other-address)") && named("(not-intended)") && !named("(wrong-ticket)"), "{told:?}");
+    let reported = service.reported();
+    let named = |word: &str| reported.iter().filter(|one| one.2.contains(word)).all(|one| one.0.is_some());
+    assert!(named("(other-address)") && named("(not-intended)") && !named("(wrong-ticket)"), "{reported:?}");
     // An expired ticket is refused without listing the machines.
     service.world.wall_ms.store(1001 + Policy::default().ticket_ms, Ordering::SeqCst);
     let listed = service.world.listed.load(Ordering::SeqCst);
     assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await, never("too-late"));
     assert_eq!(service.world.listed.load(Ordering::SeqCst), listed);
-    assert!(service.told().iter().any(|one| one.2.contains("(too-late)")));
+    assert!(service.reported().iter().any(|one| one.2.contains("(too-late)")));
     // A repeated refusal is not logged again.
-    let before = service.told().len();
+    let before = service.reported().len();
     assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await, never("too-late"));
-    assert_eq!(service.told().len(), before);
+    assert_eq!(service.reported().len(), before);
 }
 
 #[tokio::test]
@@ -562,8 +568,11 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
     assert_eq!(service.refused(8, &worker(1).for_secrets()).await, ("other-address".to_owned(), true));
     assert!(service.cluster_state().await.tokens_used.is_empty());
     assert!(matches!(service.ask(7, &worker(1)).await, Answer::Granted(_)));
-    let told = service.all_events();
-    assert!(told.contains("got the secrets of its setup script: token") && !told.contains(SECRET), "{told}");
+    let reported = service.all_events();
+    assert!(
+        reported.contains("got the secrets of its setup script: token") && !reported.contains(SECRET),
+        "{reported}"
+    );
 }
 
 #[tokio::test]
@@ -581,13 +590,13 @@ async fn boot_report_is_stored_and_changes_nothing() {
     assert_eq!(service.ask(102, &report(&refused)).await, Answer::Stored);
     let [(_, BootReport::Refused(why))] = &service.findings.all()[..] else { panic!("{:?}", service.findings) };
     assert!(why.starts_with("the disk  [2Jvol1 xx") && why.len() == 500, "{why}");
-    let told: Vec<String> = {
+    let reported: Vec<String> = {
         let events = service.world.events.lock().unwrap();
         let of_it = events.iter().filter(|event| event.report.kind == "boot-finding");
         of_it.map(|event| event.report.message.clone()).collect()
     };
-    assert_eq!(told.len(), 1, "logged once a minute for each machine: {told:?}");
-    assert_eq!(told[0], "machine does not start Docker: its Raft state is lost");
+    assert_eq!(reported.len(), 1, "logged once a minute for each machine: {reported:?}");
+    assert_eq!(reported[0], "machine does not start Docker: its Raft state is lost");
     // Other machines cannot report for it.
     let never = |word: &str| (word.to_owned(), false);
     assert_eq!(service.refused(103, &report(&lost)).await, never("other-address"));

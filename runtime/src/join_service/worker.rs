@@ -393,8 +393,9 @@ impl JoinWorker {
                 return match self.secrets(&fingerprints).await {
                     Ok(secrets) => {
                         let names = fingerprints.into_keys().collect::<Vec<_>>().join(", ");
-                        let told = format!("machine at {} got the secrets of its setup script: {names}", queued.from);
-                        self.reporter.emit(Level::Info, "secrets", Some(address), told);
+                        let event_text =
+                            format!("machine at {} got the secrets of its setup script: {names}", queued.from);
+                        self.reporter.emit(Level::Info, "secrets", Some(address), event_text);
                         Answer::Secrets(secrets)
                     }
                     Err(why) => failed(why),
@@ -414,8 +415,9 @@ impl JoinWorker {
                     NodeRole::Manager => "a manager",
                     NodeRole::Worker => "a worker",
                 };
-                let told = format!("machine at {} used its join ticket, and joins the Swarm as {what}", queued.from);
-                self.reporter.emit(Level::Info, "let-in", Some(address), told);
+                let event_text =
+                    format!("machine at {} used its join ticket, and joins the Swarm as {what}", queued.from);
+                self.reporter.emit(Level::Info, "let-in", Some(address), event_text);
                 self.boot_reports.forget(address);
                 // Docker only tries the first address, so it must be that of the leader.
                 let others = self.spec.manager_ips().into_iter().filter(|ip| *ip != self.own);
@@ -483,7 +485,7 @@ impl JoinWorker {
         let inventory = inventory.map_err(|error| error.to_string())?;
         if inventory.complete {
             // Reports of machines that were replaced are deleted.
-            self.boot_reports.keep(|address, generation| {
+            self.boot_reports.retain(|address, generation| {
                 let intended = cluster_state.intent(address).is_some_and(|intent| intent.generation == generation);
                 intended || is_listed(&inventory, address, generation)
             });

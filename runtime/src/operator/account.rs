@@ -84,15 +84,15 @@ impl Operator {
         loop {
             let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
             let waits = match self.list(&cluster_claim.uid, Some(spec)).await {
-                Ok(inventory) => match lacks(spec, &inventory) {
-                    Ok(lacks) if lacks.is_empty() => {
+                Ok(inventory) => match missing_parts(spec, &inventory) {
+                    Ok(missing_parts) if missing_parts.is_empty() => {
                         progress.waiting(total, total, "done");
                         return Ok(());
                     }
-                    Ok(lacks) => {
-                        let (address, why) = &lacks[0];
+                    Ok(missing_parts) => {
+                        let (address, why) = &missing_parts[0];
                         let text = format!("{address}: {why}");
-                        progress.waiting(total.saturating_sub(lacks.len()), total, &text);
+                        progress.waiting(total.saturating_sub(missing_parts.len()), total, &text);
                         if let Err(error) = self.recover_if_lost(spec, &mut lost, progress).await {
                             progress.waits_for(&error.in_one_line());
                         }
@@ -121,11 +121,11 @@ impl Operator {
 }
 
 /// Returns everything that is missing or not ready. An error has the address of a machine from another revision.
-fn lacks(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>, Address> {
-    let mut lacks = Vec::new();
+fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>, Address> {
+    let mut missing_parts = Vec::new();
     for resource in &spec.resources {
         if !inventory.resources.iter().any(|live| live.address == resource.address && live.ready) {
-            lacks.push((resource.address.clone(), "not created yet".to_owned()));
+            missing_parts.push((resource.address.clone(), "not created yet".to_owned()));
         }
     }
     for group in spec.groups.values() {
@@ -156,8 +156,8 @@ fn lacks(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>, A
                 }
                 several => Some(format!("{} machines are running", several.len())),
             };
-            lacks.extend(why.map(|why| (address, why)));
+            missing_parts.extend(why.map(|why| (address, why)));
         }
     }
-    Ok(lacks)
+    Ok(missing_parts)
 }

@@ -61,7 +61,8 @@ pub struct ChangedValue {
     /// Planned value. None for a removed one.
     pub after: Option<Value>,
     /// Parameter that set the committed value, if it is no longer set.
-    pub not_given: Option<String>,
+    #[serde(rename = "not_given")]
+    pub unset_parameter: Option<String>,
 }
 
 /// A planned step.
@@ -325,14 +326,14 @@ pub(super) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue>
             address: address.clone(),
             before: was.map(|one| one.value.clone()),
             after: is.map(|one| one.value.clone()),
-            not_given,
+            unset_parameter: not_given,
         });
     }
     let name_of = |name: &String, graph: &Graph| graph.fingerprints.get(name).map(|_| Value::Secret(name.clone()));
     for name in before.fingerprints.keys().chain(after.fingerprints.keys()).collect::<BTreeSet<_>>() {
         if before.fingerprints.get(name) != after.fingerprints.get(name) {
             let (before, after) = (name_of(name, before), name_of(name, after));
-            changed.push(ChangedValue { address: name.clone(), before, after, not_given: None });
+            changed.push(ChangedValue { address: name.clone(), before, after, unset_parameter: None });
         }
     }
     changed

@@ -25,7 +25,7 @@ pub struct Recovery {
     /// The manager that may start the Swarm again from its Raft state.
     pub force_new_cluster: Option<Address>,
     /// An SSH tunnel to a manager, through which the others are reached. None if the provider can reach all of them.
-    pub way: Option<SshTunnel>,
+    pub tunnel: Option<SshTunnel>,
 }
 
 /// Ability of the running managers to elect a leader.
@@ -134,8 +134,8 @@ impl Operator {
         arguments: &[&str],
     ) -> Result<Vec<u8>, String> {
         let ip = spec.members.get(member).and_then(|member| member.ip);
-        match (&recovery.way, ip) {
-            (Some(way), Some(ip)) => way.run_kitc(ip, arguments).await,
+        match (&recovery.tunnel, ip) {
+            (Some(tunnel), Some(ip)) => tunnel.run_kitc(ip, arguments).await,
             _ => self.backend.run_kitc(member, arguments).await,
         }
     }
@@ -143,7 +143,7 @@ impl Operator {
 
 /// Error for a Swarm that can start again only if the operator chooses one of the managers in `newest`.
 fn expired(newest: &[Address], states: &BTreeMap<Address, ManagerState>) -> OperatorError {
-    let told = states.iter().map(|(member, state)| {
+    let lines = states.iter().map(|(member, state)| {
         let left = match state.expires_s.checked_sub(state.clock_s) {
             Some(left_s) if left_s > 0 => format!("is valid for {}", shown(left_s)),
             _ => format!("expired {} ago", shown(state.clock_s.saturating_sub(state.expires_s))),
@@ -153,20 +153,20 @@ fn expired(newest: &[Address], states: &BTreeMap<Address, ManagerState>) -> Oper
     });
     let why = "the managers cannot elect a leader, because their certificates expired while they were off";
     let named = newest.first().map(ToString::to_string).unwrap_or_default();
-    OperatorError::new(codes::EXPIRED, why).with_causes(told.collect()).with_help(format!(
+    OperatorError::new(codes::EXPIRED, why).with_causes(lines.collect()).with_help(format!(
         "`kitc recover --force-new-cluster {named}` starts the Swarm again from the newest state, with its services and secrets; the \
          other managers rejoin as new nodes and keep their volumes"
     ))
 }
 
 fn wrong_clocks(members: &[Address], states: &BTreeMap<Address, ManagerState>, now_s: u64) -> OperatorError {
-    let told = members.iter().filter_map(|member| {
+    let lines = members.iter().filter_map(|member| {
         let ahead_s = states.get(member)?.clock_s.checked_sub(now_s)?;
         Some(format!("{member}: its clock is {} ahead of this machine's", shown(ahead_s)))
     });
     let why = "the managers' clocks are wrong, so their certificates count as expired; nothing was changed";
     OperatorError::new(codes::EXPIRED, why)
-        .with_causes(told.collect())
+        .with_causes(lines.collect())
         .with_help("correct the clocks; the managers then start by themselves within a minute")
 }
 

@@ -283,12 +283,12 @@ impl Report {
             let text = format!("{}: {state}", resource.address);
             causes.push(ConditionGroup { text, action_required: false, commands: Vec::new() });
         }
-        let outlook = self.outlook().map(|text| ConditionGroup {
+        let next_step = self.next_step().map(|text| ConditionGroup {
             text: text.to_owned(),
             action_required: false,
             commands: Vec::new(),
         });
-        causes.extend(outlook);
+        causes.extend(next_step);
         causes
     }
 
@@ -299,7 +299,7 @@ impl Report {
     }
 
     /// Returns the next automatic step.
-    fn outlook(&self) -> Option<&'static str> {
+    fn next_step(&self) -> Option<&'static str> {
         let is_held = self.controller_down.is_some() || self.paused.is_some() || self.needs_recovery;
         match self.health {
             _ if is_held => None,

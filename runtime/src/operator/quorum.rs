@@ -22,9 +22,9 @@ impl Quorum {
     ///
     /// None just after an election, until the new leader has heard from each manager.
     pub(super) fn of(swarm: &SwarmView, inventory: Option<&Inventory>) -> Option<Self> {
-        let unheard = |node: &Node| node.manager.is_some() && node.state == NodeState::Unknown;
+        let is_unknown = |node: &Node| node.manager.is_some() && node.state == NodeState::Unknown;
         let voters = Voters::of(swarm);
-        if voters.entries() == 0 || swarm.nodes.iter().any(unheard) {
+        if voters.entries() == 0 || swarm.nodes.iter().any(is_unknown) {
             return None;
         }
         let is_stopped = |node: &&Node| {

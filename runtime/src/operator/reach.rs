@@ -55,7 +55,7 @@ impl Operator {
     pub async fn reach(&self, candidates: &[Address]) -> Result<Reached, OperatorError> {
         let only = self.backend.only_reachable_member().map(std::slice::from_ref);
         let candidates = only.unwrap_or(candidates);
-        let mut said = Vec::new();
+        let mut errors = Vec::new();
         let mut following = None;
         for via in candidates {
             match self.ask(via).await {
@@ -63,16 +63,16 @@ impl Operator {
                 Ok(reached) => {
                     following.get_or_insert(reached);
                 }
-                Err(why) => said.push(format!("{via}: {why}")),
+                Err(why) => errors.push(format!("{via}: {why}")),
             }
         }
         following.ok_or_else(|| {
-            let message = if said.is_empty() {
+            let message = if errors.is_empty() {
                 format!("cluster {} has no manager yet", self.backend.cluster())
             } else {
                 format!("no manager of {} answers", self.backend.cluster())
             };
-            OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(said).with_help(
+            OperatorError::new(codes::NO_MANAGER_ANSWERS, message).with_causes(errors).with_help(
                 "`kitc status` shows which machines run; if the Swarm just lost its leader, try again in 20 s",
             )
         })

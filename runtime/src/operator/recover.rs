@@ -61,7 +61,7 @@ impl Operator {
                 .with_help("the controllers repair the other managers; `kitc status` shows the progress"));
         }
         // If no manager can be reached, those that run may have a leader.
-        let blind = self.backend.is_provider_api_only() && recovery.way.is_none();
+        let blind = self.backend.is_provider_api_only() && recovery.tunnel.is_none();
         if let Some(electors) = electors(spec, &inventory).filter(|_| blind) {
             let message = format!("{electors} are running, which is enough to elect a Swarm leader");
             return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_help(
@@ -112,7 +112,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let blind = self.backend.is_provider_api_only() && recovery.way.is_none();
+        let blind = self.backend.is_provider_api_only() && recovery.tunnel.is_none();
         let mut attempts = RetryTracker::default();
         let deadline = Instant::now() + TIME_LIMIT;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();

@@ -20,7 +20,7 @@ impl CopiedFiles {
     ///
     /// # Errors
     /// If it cannot be created.
-    pub fn place() -> std::io::Result<Self> {
+    pub fn create() -> std::io::Result<Self> {
         Ok(Self { directory: tempfile::Builder::new().prefix("kit-").tempdir()? })
     }
 

@@ -244,17 +244,17 @@ impl Operator {
         let converged = is_known && found.as_ref().is_some_and(Vec::is_empty);
         let differences: Option<BTreeMap<Address, Drift>> =
             found.map(|found| found.into_iter().filter_map(|one| Some((one.address.clone()?, one))).collect());
-        let sights = ReportInput::of(view, cluster_state, &conditions, differences.as_ref());
+        let input = ReportInput::of(view, cluster_state, &conditions, differences.as_ref());
         let mut members: Vec<MemberReport> = Vec::new();
         for group in spec.iter().flat_map(|spec| spec.groups.values()) {
             members.extend(addresses_of(group).into_iter().map(|address| {
                 let ip = spec.and_then(|spec| spec.members.get(&address)?.ip).map(|ip| ip.to_string());
-                sights.member(address, ip, Some(group.role))
+                input.member(address, ip, Some(group.role))
             }));
         }
         let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
-        let surplus: Vec<Address> = sights.addresses().filter(|address| !is_wanted(address)).cloned().collect();
-        members.extend(surplus.into_iter().map(|address| sights.member(address, None, None)));
+        let surplus: Vec<Address> = input.addresses().filter(|address| !is_wanted(address)).cloned().collect();
+        members.extend(surplus.into_iter().map(|address| input.member(address, None, None)));
         // A cluster whose manager answers exists.
         let destroyed = view.via.is_err()
             && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
@@ -551,7 +551,7 @@ impl<'a> ReportInput<'a> {
         conditions: &'a Conditions,
         differences: Option<&'a BTreeMap<Address, Drift>>,
     ) -> Self {
-        let mut sights = Self {
+        let mut input = Self {
             machines: BTreeMap::new(),
             terminated: BTreeSet::new(),
             ips: BTreeMap::new(),
@@ -566,7 +566,7 @@ impl<'a> ReportInput<'a> {
             for machine in &inventory.machines {
                 let address = &machine.ownership.address;
                 if machine.state.is_terminal() {
-                    sights.terminated.insert(address);
+                    input.terminated.insert(address);
                     continue;
                 }
                 let details = details(machine.id.as_str());
@@ -576,9 +576,9 @@ impl<'a> ReportInput<'a> {
                     type_name: details.type_name,
                     created_wall_ms: details.created_wall_ms,
                 };
-                sights.machines.entry(address).or_default().push(report);
+                input.machines.entry(address).or_default().push(report);
                 if let Some(ip) = machine.ip {
-                    sights.ips.insert(address, ip.to_string());
+                    input.ips.insert(address, ip.to_string());
                 }
             }
             for volume in &inventory.volumes {
@@ -588,15 +588,15 @@ impl<'a> ReportInput<'a> {
                 };
                 let size = details(volume.id.as_str()).size;
                 let report = VolumeReport { id: volume.id.to_string(), size, held_by, formed: volume.formed };
-                sights.volumes.insert(&volume.ownership.address, report);
+                input.volumes.insert(&volume.ownership.address, report);
             }
         }
         for node in view.swarm.iter().flat_map(|swarm| &swarm.nodes) {
             if let Some(address) = &node.address {
-                sights.nodes.entry(address).or_default().push(node_report(node));
+                input.nodes.entry(address).or_default().push(node_report(node));
             }
         }
-        sights
+        input
     }
 
     fn addresses(&self) -> impl Iterator<Item = &'a Address> {

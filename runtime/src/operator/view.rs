@@ -105,12 +105,12 @@ impl Operator {
         let cluster_claim = self.cluster_claim().await?;
         let Some(claimed) = &cluster_claim else {
             let why = format!("cluster {} does not exist", self.backend.cluster());
-            let nobody = OperatorError::new(crate::codes::NOT_FORMED, why.clone());
+            let no_manager = OperatorError::new(crate::codes::NOT_FORMED, why.clone());
             return Ok(ClusterView {
                 at,
                 cluster_claim,
                 inventory: Ok(Inventory { complete: true, at, ..Inventory::default() }),
-                via: Err(nobody),
+                via: Err(no_manager),
                 leader: None,
                 cluster_state: None,
                 swarm: Err(why),
@@ -170,7 +170,7 @@ impl Operator {
         let mut seen_elsewhere = BTreeSet::new();
         let mut memories = Vec::new();
         if self.backend.has_remote_files()
-            && let Ok(brought) = CopiedFiles::place()
+            && let Ok(brought) = CopiedFiles::create()
         {
             let through = self.backend.only_reachable_member();
             let members = through.map_or(&*candidates, std::slice::from_ref);

@@ -48,7 +48,7 @@ pub(crate) struct Service {
 #[async_trait]
 pub(crate) trait Services: EngineService {
     /// Runs the service with this command, now and after each boot. Returns false if it does already.
-    async fn keep(&self, service: &Service) -> Result<bool, String>;
+    async fn keep_running(&self, service: &Service) -> Result<bool, String>;
 
     /// Runs `boot` at each start of the machine. With `guards_engine`, Docker does not start before [`EngineService::start`]. Returns false if this is
     /// set up already, and none if the machine does not need it.

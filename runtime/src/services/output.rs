@@ -26,7 +26,7 @@ impl ErrorOutput {
     }
 
     /// Keeps only the end of the output, for a program that runs too often for the log.
-    pub(crate) fn keep(output: ChildStderr) -> Self {
+    pub(crate) fn tail_only(output: ChildStderr) -> Self {
         Self::read(output, std::io::sink())
     }
 

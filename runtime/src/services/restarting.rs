@@ -53,26 +53,26 @@ pub(crate) enum RestartUntil {
 pub(crate) struct SupervisedService {
     command: Vec<String>,
     stop: oneshot::Sender<()>,
-    keeper: JoinHandle<()>,
+    restart_task: JoinHandle<()>,
 }
 
 impl SupervisedService {
     pub(crate) fn start(name: &str, command: Vec<String>, until: RestartUntil, reporter: ServiceEvents) -> Self {
         let (stop, stopped) = oneshot::channel();
-        let keeper = tokio::spawn(keep(name.to_owned(), command.clone(), until, reporter, stopped));
-        Self { command, stop, keeper }
+        let restart_task = tokio::spawn(keep(name.to_owned(), command.clone(), until, reporter, stopped));
+        Self { command, stop, restart_task }
     }
 
     /// True if it is supervised with this command.
     pub(crate) fn is(&self, command: &[String]) -> bool {
-        self.command == command && !self.keeper.is_finished()
+        self.command == command && !self.restart_task.is_finished()
     }
 
     /// Stops it, and waits until all its processes have ended.
     pub(crate) async fn stop(self) {
         // The supervising task may have ended already.
         let _ = self.stop.send(());
-        let _ = self.keeper.await;
+        let _ = self.restart_task.await;
     }
 }
 

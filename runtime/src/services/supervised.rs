@@ -50,7 +50,7 @@ impl Supervised {
         Self { socket: socket.into() }
     }
 
-    async fn ask(&self, request: &Request) -> Result<bool, String> {
+    async fn send_request(&self, request: &Request) -> Result<bool, String> {
         let at = self.socket.display();
         let answer = timeout(TIME_LIMIT, exchange(&self.socket, request)).await;
         let answer =
@@ -85,19 +85,19 @@ pub(super) async fn write_line(stream: &mut UnixStream, what: &impl Serialize) -
 #[async_trait]
 impl EngineService for Supervised {
     async fn stop(&self) -> Result<(), String> {
-        self.ask(&Request::Stop { service: ENGINE.to_owned() }).await.map(|_| ())
+        self.send_request(&Request::Stop { service: ENGINE.to_owned() }).await.map(|_| ())
     }
 
     async fn start(&self) -> Result<(), String> {
-        self.ask(&Request::Start { service: ENGINE.to_owned() }).await.map(|_| ())
+        self.send_request(&Request::Start { service: ENGINE.to_owned() }).await.map(|_| ())
     }
 }
 
 #[async_trait]
 impl Services for Supervised {
-    async fn keep(&self, service: &Service) -> Result<bool, String> {
+    async fn keep_running(&self, service: &Service) -> Result<bool, String> {
         let (service, command) = (service.name.to_owned(), service.command.clone());
-        self.ask(&Request::Keep { service, command }).await
+        self.send_request(&Request::Keep { service, command }).await
     }
 
     async fn install_boot_service(&self, _: &Service, _: bool) -> Result<Option<bool>, String> {

@@ -55,7 +55,7 @@ pub async fn supervise(supervision: Supervision, end: impl Future<Output = ()>) 
     })?;
     let table = Table {
         commands: BTreeMap::from([(ENGINE.to_owned(), engine)]),
-        kept: BTreeMap::new(),
+        services: BTreeMap::new(),
         reporter: reporter.clone(),
     };
     let table = Arc::new(Mutex::new(table));
@@ -101,7 +101,7 @@ async fn answer(mut stream: UnixStream, table: Arc<Mutex<Table>>) {
 /// The services of the machine: their commands, and those that run.
 struct Table {
     commands: BTreeMap<String, Vec<String>>,
-    kept: BTreeMap<String, SupervisedService>,
+    services: BTreeMap<String, SupervisedService>,
     reporter: ServiceEvents,
 }
 
@@ -113,10 +113,10 @@ impl Table {
                 None => Answer::Failed { why: format!("no service {service} on this machine") },
             },
             Request::Stop { service } => {
-                let kept = self.kept.remove(&service);
-                let changed = kept.is_some();
-                if let Some(kept) = kept {
-                    kept.stop().await;
+                let services = self.services.remove(&service);
+                let changed = services.is_some();
+                if let Some(services) = services {
+                    services.stop().await;
                 }
                 Answer::Done { changed }
             }
@@ -125,25 +125,26 @@ impl Table {
     }
 
     async fn keep(&mut self, service: String, command: Vec<String>) -> bool {
-        match self.kept.remove(&service) {
-            Some(kept) if kept.is(&command) => {
-                self.kept.insert(service, kept);
+        match self.services.remove(&service) {
+            Some(services) if services.is(&command) => {
+                self.services.insert(service, services);
                 return false;
             }
             Some(other) => other.stop().await,
             None => {}
         }
-        let kept = SupervisedService::start(&service, command.clone(), RestartUntil::Stopped, self.reporter.clone());
+        let services =
+            SupervisedService::start(&service, command.clone(), RestartUntil::Stopped, self.reporter.clone());
         self.commands.insert(service.clone(), command);
-        self.kept.insert(service, kept);
+        self.services.insert(service, services);
         true
     }
 
     /// Stops all services, Docker last, because the others use it.
     async fn stop_all(&mut self) {
-        let engine = self.kept.remove(ENGINE);
-        for kept in std::mem::take(&mut self.kept).into_values().chain(engine) {
-            kept.stop().await;
+        let engine = self.services.remove(ENGINE);
+        for services in std::mem::take(&mut self.services).into_values().chain(engine) {
+            services.stop().await;
         }
     }
 }

@@ -67,11 +67,11 @@ impl Systemctl {
     }
 
     async fn run(&self, verb: &str, words: &[&str]) -> Result<(), String> {
-        self.said(verb, words).await.map(|_| ())
+        self.output_of(verb, words).await.map(|_| ())
     }
 
     /// Runs `systemctl VERB WORDS...` and returns its output.
-    async fn said(&self, verb: &str, words: &[&str]) -> Result<String, String> {
+    async fn output_of(&self, verb: &str, words: &[&str]) -> Result<String, String> {
         run_command(&[&[self.program, verb], words].concat()).await
     }
 
@@ -140,7 +140,7 @@ impl EngineService for Systemctl {
 
 #[async_trait]
 impl Services for Systemctl {
-    async fn keep(&self, service: &Service) -> Result<bool, String> {
+    async fn keep_running(&self, service: &Service) -> Result<bool, String> {
         let name = service.name;
         let same = !self.write(&format!("{name}.service"), &unit_of(service))?;
         if same && self.run("is-active", &[name]).await.is_ok() {
@@ -161,8 +161,8 @@ impl Services for Systemctl {
         }
         changed |= self.enable(boot.name, changed).await?;
         // Systemd skips a unit that it cannot load, and Docker would never start again.
-        let said = self.said("show", &["-p", "LoadState", &unit]).await?;
-        match said.trim().strip_prefix("LoadState=").unwrap_or_default() {
+        let state = self.output_of("show", &["-p", "LoadState", &unit]).await?;
+        match state.trim().strip_prefix("LoadState=").unwrap_or_default() {
             "loaded" => Ok(Some(changed)),
             other => Err(format!("systemd did not load it ({other}); `systemctl status {unit}` shows the reason")),
         }
@@ -175,7 +175,7 @@ impl Services for Systemctl {
     }
 
     async fn move_containerd(&self, on_volume: &Path) -> Result<bool, String> {
-        let state = self.said("show", &["-p", "LoadState", CONTAINERD]).await?;
+        let state = self.output_of("show", &["-p", "LoadState", CONTAINERD]).await?;
         let data = Path::new(CONTAINERD_DATA);
         let is_moved = is_mounted(data).map_err(|error| error.to_string())?;
         if state.trim() != "LoadState=loaded" || is_moved {

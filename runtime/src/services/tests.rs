@@ -18,9 +18,9 @@ use kit_swarm::EngineService as _;
 const TIME_LIMIT: Duration = Duration::from_secs(60);
 
 #[derive(Default)]
-struct Heard(Mutex<Vec<String>>);
+struct EventRecorder(Mutex<Vec<String>>);
 
-impl EventSink for Heard {
+impl EventSink for EventRecorder {
     fn event(&self, event: &EventRecord) {
         self.0.lock().unwrap().push(event.report.message.clone());
     }
@@ -66,7 +66,7 @@ async fn services_are_supervised_and_stopped_in_order() {
     const WAITS: &str = "while :; do sleep 0.05; done";
     let directory = tempfile::tempdir().unwrap();
     let at = |name: &str| directory.path().join(name);
-    let heard = Arc::new(Heard::default());
+    let recorded = Arc::new(EventRecorder::default());
     let (end, ended) = oneshot::channel::<()>();
     let socket = at("run/services.sock");
     // Docker's first process leaves a child process behind.
@@ -81,7 +81,7 @@ async fn services_are_supervised_and_stopped_in_order() {
         engine,
         boot,
         address: Some("managers.m1".into()),
-        events: Arc::clone(&heard) as Arc<dyn EventSink>,
+        events: Arc::clone(&recorded) as Arc<dyn EventSink>,
     };
     let supervised = tokio::spawn(supervise(supervision, async {
         let _ = ended.await;
@@ -101,10 +101,10 @@ async fn services_are_supervised_and_stopped_in_order() {
     assert_eq!(lines(&at("engine")), [first, second].map(|process| process.as_raw_nonzero().to_string()));
 
     let controller = |file: &str| Service { name: "kit", description: "", command: script(&at(file), WAITS) };
-    assert!(services.keep(&controller("replica")).await.unwrap());
+    assert!(services.keep_running(&controller("replica")).await.unwrap());
     let kept = until("controller", || last_process(&at("replica"), None)).await;
-    assert!(!services.keep(&controller("replica")).await.unwrap());
-    assert!(services.keep(&controller("another")).await.unwrap(), "a changed command restarts the service");
+    assert!(!services.keep_running(&controller("replica")).await.unwrap());
+    assert!(services.keep_running(&controller("another")).await.unwrap(), "a changed command restarts the service");
     assert_eq!(lines(&at("replica")), [kept.as_raw_nonzero().to_string(), "ended".to_owned()]);
     until("other controller", || last_process(&at("another"), None)).await;
 
@@ -125,7 +125,7 @@ async fn services_are_supervised_and_stopped_in_order() {
     assert!(!socket.exists());
     let why = services.start().await.unwrap_err();
     assert!(why.contains("services.sock"), "{why}");
-    let lines = heard.0.lock().unwrap().clone();
+    let lines = recorded.0.lock().unwrap().clone();
     assert!(lines.iter().any(|line| line.starts_with("boot ended: exit status: 1")), "{lines:?}");
     assert!(lines.iter().any(|line| line.contains("docker ended: signal: 9")), "{lines:?}");
 }

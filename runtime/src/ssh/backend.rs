@@ -25,7 +25,7 @@ use crate::ssh_tunnel::{AS_ROOT, SshLogin, SshTunnel, held, output_of};
 use crate::{atomic_file, codes, file_name, private_directory};
 
 /// File in a cluster's directory with the logins of its hosts. A cache, so that commands find the cluster without its file.
-pub(crate) const KEPT: &str = "ssh.json";
+pub(crate) const BACKEND_FILE: &str = "ssh.json";
 
 /// Tunnels to the Docker Engines of managers. Each is opened on first use.
 type Tunnels = Arc<Mutex<BTreeMap<IpAddr, Arc<SshTunnel>>>>;
@@ -44,8 +44,8 @@ impl SshBackend {
     }
 
     /// Returns the backend of a cluster from its directory.
-    pub(crate) fn kept(cluster: &str, clusters: &Path) -> Result<Self, OperatorError> {
-        let targets = super::agent::read(&clusters.join(file_name::of(cluster)).join(KEPT));
+    pub(crate) fn load(cluster: &str, clusters: &Path) -> Result<Self, OperatorError> {
+        let targets = super::agent::read(&clusters.join(file_name::of(cluster)).join(BACKEND_FILE));
         let targets = targets.map_err(|why| OperatorError::new(codes::STATE_UNREADABLE, why))?;
         Ok(Self::at(cluster, targets.unwrap_or_default(), clusters))
     }
@@ -61,8 +61,8 @@ impl SshBackend {
     }
 
     /// Writes the logins into the cluster's directory, so that commands find the cluster by its name.
-    pub(crate) fn keep(&self) -> Result<(), OperatorError> {
-        let path = self.directory.join(KEPT);
+    pub(crate) fn save(&self) -> Result<(), OperatorError> {
+        let path = self.directory.join(BACKEND_FILE);
         let write = || {
             private_directory::create(&self.directory)?;
             atomic_file::replace(&path, &serde_json::to_vec_pretty(&*held(&self.provider.targets))?)

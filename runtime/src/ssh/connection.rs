@@ -19,7 +19,7 @@ use super::protocol::{NOT_ENROLLED, PREFIX, READY, Report, Request};
 use crate::boot::HOST_RECORD;
 use crate::machine::BOOT_DOCUMENT;
 use crate::own_program::KITC;
-use crate::ssh_tunnel::{AS_ROOT, MAX_FILE_BYTES, MAX_STDERR_BYTES, SshLogin, all_of, held, last_words};
+use crate::ssh_tunnel::{AS_ROOT, MAX_FILE_BYTES, MAX_STDERR_BYTES, SshLogin, all_of, held, last_error_line};
 
 /// File with a manager's private key, in the directory of the boot document. It never leaves its host.
 pub(super) const MANAGER_KEY: &str = "id_ed25519";
@@ -131,7 +131,10 @@ impl Session {
     }
 
     /// Sends a request and returns the host's answer. After the outer error, the request may still take effect.
-    pub(super) async fn ask<T: DeserializeOwned>(&mut self, request: &Request) -> Result<Result<T, CallError>, String> {
+    pub(super) async fn send_request<T: DeserializeOwned>(
+        &mut self,
+        request: &Request,
+    ) -> Result<Result<T, CallError>, String> {
         let mut line = zeroize::Zeroizing::new(serde_json::to_vec(request).map_err(|error| error.to_string())?);
         line.push(b'\n');
         // After an error, the read returns the reason.
@@ -154,7 +157,7 @@ impl Session {
             if line.is_empty() {
                 let errors = timeout(Duration::from_secs(1), &mut self.errors).await;
                 let errors = errors.ok().and_then(|errors| errors.ok()?.ok()).unwrap_or_default();
-                return Err(last_words(&String::from_utf8_lossy(&errors)));
+                return Err(last_error_line(&String::from_utf8_lossy(&errors)));
             }
             if let Some(text) = String::from_utf8_lossy(&line).strip_prefix(PREFIX) {
                 return Ok(text.trim_end().to_owned());
@@ -200,7 +203,7 @@ impl Connection {
                 Err(_) if is_retry => return Ok(None),
                 Err(_) => self.session.lock().await,
             };
-            let answer = self.ask(&mut session, &request).await;
+            let answer = self.send_request(&mut session, &request).await;
             *held(&self.failure) = answer.as_ref().err().map(|why| (Instant::now(), why.clone()));
             answer
         });
@@ -218,11 +221,11 @@ impl Connection {
         let Ok(runtime) = CONNECTIONS.as_ref() else { return };
         runtime.spawn(async move {
             let _alone = self.background.try_lock().ok()?;
-            Session::open(&self.route, false).await.ok()??.ask::<()>(&request).await.ok()
+            Session::open(&self.route, false).await.ok()??.send_request::<()>(&request).await.ok()
         });
     }
 
-    async fn ask<T: DeserializeOwned>(
+    async fn send_request<T: DeserializeOwned>(
         &self,
         kept: &mut Option<Session>,
         request: &Request,
@@ -231,7 +234,7 @@ impl Connection {
             let is_new = kept.is_none();
             let session = if is_new { Session::open(&self.route, false).await? } else { kept.take() };
             let Some(mut session) = session else { return Ok(None) };
-            match timeout(READ_TIMEOUT, session.ask(request)).await {
+            match timeout(READ_TIMEOUT, session.send_request(request)).await {
                 Ok(Ok(answer)) => {
                     *kept = Some(session);
                     return answer.map_err(|error| error.message);

@@ -80,7 +80,7 @@ fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, String> {
 
 impl SshProvider {
     /// Finds the hosts of `spec` that Kit is not running on yet, and checks them. Changes nothing.
-    pub(super) async fn survey(&self, spec: &Spec) -> Result<HostComparison, String> {
+    pub(super) async fn compare_hosts(&self, spec: &Spec) -> Result<HostComparison, String> {
         let targets = targets_of(spec);
         held(&self.targets).extend(targets.clone());
         let (list, reports) = match self.observe().await? {
@@ -147,7 +147,7 @@ impl SshProvider {
     /// Installs Kit on the new hosts of `spec`, and gives all hosts the list with them. Adopts the managers of a running Swarm. Returns the members
     /// with a host that was installed again.
     pub(super) async fn prepare(&self, spec: &Spec, step: StepLog<'_>) -> Result<Vec<Address>, String> {
-        let HostComparison { list: before, mut reports, new, takeover } = self.survey(spec).await?;
+        let HostComparison { list: before, mut reports, new, takeover } = self.compare_hosts(spec).await?;
         let mut list = match &before {
             Some(list) => list.clone(),
             None => {
@@ -257,8 +257,8 @@ impl SshProvider {
         };
         let mut session = Session::open(&Route::Operator(login.clone()), true).await?.ok_or("kitc is missing")?;
         let enroll = Request::Change(uid.clone(), Box::new(Change::Enroll(enrollment)));
-        session.ask::<()>(&enroll).await?.map_err(|error| error.message)?;
-        session.ask(&Request::Report).await?.map_err(|error| error.message)
+        session.send_request::<()>(&enroll).await?.map_err(|error| error.message)?;
+        session.send_request(&Request::Report).await?.map_err(|error| error.message)
     }
 
     /// Sends `list` to the hosts that answered and have an older one. The managers bring the others up to date later, and also workers that fail.

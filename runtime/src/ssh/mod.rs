@@ -31,7 +31,7 @@ mod provider;
 
 pub use agent::serve_host;
 pub use backend::release_hosts;
-pub(crate) use backend::{KEPT, SshBackend};
+pub(crate) use backend::{BACKEND_FILE, SshBackend};
 pub use inspect::{FoundNode, FoundSwarm, inspect_swarm};
 pub(crate) use provider::SshProvider;
 

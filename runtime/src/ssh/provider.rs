@@ -200,7 +200,7 @@ impl SshProvider {
     /// Returns the errors of the logins of `manager` to the other hosts.
     pub(super) async fn login_errors_of(&self, manager: IpAddr) -> Result<BTreeMap<IpAddr, String>, String> {
         let mut session = Session::open(&self.route(manager)?, false).await?.ok_or("kitc is missing")?;
-        session.ask(&Request::CheckLogins).await?.map_err(|error| error.message)
+        session.send_request(&Request::CheckLogins).await?.map_err(|error| error.message)
     }
 
     /// Checks that the managers that do not answer this process do not answer another manager either.
@@ -225,7 +225,7 @@ impl SshProvider {
     pub(super) async fn change(&self, route: &Route, uid: &ClusterUid, change: Change) -> Result<(), String> {
         let enrolls = matches!(change, Change::Enroll(_));
         let mut session = Session::open(route, enrolls).await?.ok_or("Kit is not installed on it")?;
-        session.ask(&Request::Change(uid.clone(), Box::new(change))).await?.map_err(|error| error.message)
+        session.send_request(&Request::Change(uid.clone(), Box::new(change))).await?.map_err(|error| error.message)
     }
 
     /// Sends a change to the host at `ip`. The error names the host.
@@ -243,7 +243,7 @@ impl SshProvider {
         if let Err(why) = admission() {
             return Outcome::NotSent(why);
         }
-        match session.ask(request).await {
+        match session.send_request(request).await {
             Ok(Ok(())) => Outcome::Done,
             Ok(Err(error)) => Outcome::Refused(error),
             Err(why) => Outcome::Unknown(why),
@@ -419,8 +419,8 @@ impl Provider for SshProvider {
     }
 
     async fn check_hosts(&self, spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError> {
-        let survey = self.survey(spec).await.map_err(error)?;
-        Ok(survey.new.values().map(|host| (host.target.address.clone(), host.describe())).collect())
+        let compare_hosts = self.compare_hosts(spec).await.map_err(error)?;
+        Ok(compare_hosts.new.values().map(|host| (host.target.address.clone(), host.describe())).collect())
     }
 
     async fn prepare_hosts(&self, spec: &Spec, step: StepLog<'_>) -> Result<Vec<Address>, ProviderError> {

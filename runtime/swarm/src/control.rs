@@ -56,7 +56,7 @@ async fn change(
     admission: Admission<'_>,
     change: impl FnOnce(&mut NodeSpec),
 ) -> Outcome {
-    let found = match engine.ask(CALL_TIMEOUT, async |docker| docker.inspect_node(node.as_str()).await).await {
+    let found = match engine.send_request(CALL_TIMEOUT, async |docker| docker.inspect_node(node.as_str()).await).await {
         Ok(found) => found,
         Err(error) if error.is_missing(node.as_str()) => return no_such_node(node),
         Err(error) => return Outcome::NotSent(format!("cannot read node {node}: {error}")),
@@ -81,7 +81,8 @@ async fn change(
         return Outcome::NotSent(why);
     }
     let options = UpdateNodeOptions { version: named };
-    let sent = engine.ask(CALL_TIMEOUT, async |docker| docker.update_node(node.as_str(), spec, options).await).await;
+    let sent =
+        engine.send_request(CALL_TIMEOUT, async |docker| docker.update_node(node.as_str(), spec, options).await).await;
     outcome(node, sent)
 }
 
@@ -91,7 +92,7 @@ async fn remove(engine: &Engine, node: &NodeId, admission: Admission<'_>) -> Out
     }
     // Without force, the Swarm refuses to remove a node that is up or votes.
     let options = Some(DeleteNodeOptions { force: false });
-    let sent = engine.ask(CALL_TIMEOUT, async |docker| docker.delete_node(node.as_str(), options).await).await;
+    let sent = engine.send_request(CALL_TIMEOUT, async |docker| docker.delete_node(node.as_str(), options).await).await;
     match sent {
         // The node is gone already.
         Err(error) if error.is_missing(node.as_str()) => Outcome::Done,

@@ -28,7 +28,7 @@ const CLIENT_TIMEOUT_S: u64 = 60;
 pub struct Engine {
     socket: PathBuf,
     /// Its name in error messages.
-    shown: String,
+    display_name: String,
 }
 
 /// An error answer.
@@ -138,13 +138,13 @@ impl Engine {
     #[must_use]
     pub fn at(socket: impl Into<PathBuf>) -> Self {
         let socket = socket.into();
-        Self { shown: socket.display().to_string(), socket }
+        Self { display_name: socket.display().to_string(), socket }
     }
 
     /// Sets the name in error messages, for a socket that only forwards to Docker.
     #[must_use]
-    pub fn shown_as(self, name: impl Into<String>) -> Self {
-        Self { shown: name.into(), ..self }
+    pub fn with_display_name(self, name: impl Into<String>) -> Self {
+        Self { display_name: name.into(), ..self }
     }
 
     /// Returns the socket.
@@ -154,7 +154,7 @@ impl Engine {
     }
 
     /// Sends one request. Each has its own HTTP client, so that a new socket is found.
-    pub(crate) async fn ask<T, Answer>(
+    pub(crate) async fn send_request<T, Answer>(
         &self,
         time_limit: Duration,
         question: impl FnOnce(Docker) -> Answer,
@@ -169,7 +169,7 @@ impl Engine {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
             Err(_) => Err(EngineError::Silent(format!(
                 "Docker at {} did not answer within {} s",
-                self.shown,
+                self.display_name,
                 time_limit.as_secs()
             ))),
         }
@@ -186,7 +186,7 @@ impl Engine {
                 while let Some(next) = cause.source() {
                     cause = next;
                 }
-                EngineError::Silent(format!("Docker at {} does not answer: {cause}", self.shown))
+                EngineError::Silent(format!("Docker at {} does not answer: {cause}", self.display_name))
             }
         }
     }
@@ -233,13 +233,13 @@ pub(crate) mod tests {
             let socket = directory.path().join("docker.sock");
             let listener = UnixListener::bind(&socket).unwrap();
             let asked = Arc::new(Mutex::new(Vec::new()));
-            let heard = Arc::clone(&asked);
+            let received = Arc::clone(&asked);
             tokio::spawn(async move {
                 let mut kept = Vec::new();
                 while let Ok((mut stream, _)) = listener.accept().await {
                     let request = read_request(&mut stream).await;
                     let answer = answer(&request);
-                    heard.lock().unwrap().push(request);
+                    received.lock().unwrap().push(request);
                     match answer {
                         Reply::Complete(status, body) => {
                             let head = format!("HTTP/1.1 {status} x\r\nContent-Type: application/json\r\n");
@@ -330,19 +330,20 @@ pub(crate) mod tests {
 
     #[test]
     fn rpc_prefixes_are_removed_from_messages() {
-        let said = "rpc error: code = Unknown desc = rpc error: code = DeadlineExceeded desc = context canceled";
-        assert_eq!(words_of(said), "context canceled");
+        let error_text = "rpc error: code = Unknown desc = rpc error: code = DeadlineExceeded desc = context canceled";
+        assert_eq!(words_of(error_text), "context canceled");
         assert_eq!(words_of(" plain words\n"), "plain words");
     }
 
     #[tokio::test]
     async fn unreachable_engine_gives_no_answer() {
         let gone = Engine::at("/nowhere/docker.sock");
-        let error = gone.ask(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
+        let error = gone.send_request(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
         assert!(matches!(&error, EngineError::Silent(why) if why.contains("/nowhere/docker.sock")), "{error:?}");
         for answer in [Reply::Incomplete, Reply::Disconnect] {
             let fake = FakeEngine::with_replies(vec![answer]);
-            let error = fake.engine.ask(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
+            let error =
+                fake.engine.send_request(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
             assert!(matches!(error, EngineError::Silent(_)), "{error:?}");
         }
     }
@@ -351,7 +352,7 @@ pub(crate) mod tests {
     async fn request_times_out() {
         let fake = FakeEngine::with_replies(vec![Reply::None]);
         let time_limit = Duration::from_millis(50);
-        let error = fake.engine.ask(time_limit, async |docker| docker.version().await).await.unwrap_err();
+        let error = fake.engine.send_request(time_limit, async |docker| docker.version().await).await.unwrap_err();
         assert!(matches!(&error, EngineError::Silent(why) if why.contains("did not answer within")), "{error:?}");
     }
 }

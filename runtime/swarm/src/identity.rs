@@ -29,7 +29,7 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer.
     pub async fn identity(&self, timeout: Duration) -> Result<Identity, EngineError> {
-        let info = self.ask(timeout, async |docker| docker.info().await).await?;
+        let info = self.send_request(timeout, async |docker| docker.info().await).await?;
         let labels = info.labels.unwrap_or_default();
         let label = |name: &str| {
             let found = labels.iter().filter_map(|label| label.split_once('=')).find(|(label, _)| *label == name);

@@ -22,4 +22,4 @@ pub use membership::SwarmMembership;
 pub use names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, UID_LABEL};
 pub use on_disk::{NodeOnDisk, node_on_disk};
 pub use raft_log::committed_on_disk;
-pub use store::{KEPT_REVISIONS, MAX_REVISION_BYTES};
+pub use store::{MAX_REVISION_BYTES, RETAINED_REVISIONS};

@@ -75,7 +75,7 @@ impl ManagerEngine {
     /// # Errors
     /// If the Swarm does not answer.
     pub async fn store_key(&self, key: &ClusterKey) -> Result<bool, StoreError> {
-        key::keep(&self.engine, &self.names.key(), key.expose()).await
+        key::store(&self.engine, &self.names.key(), key.expose()).await
     }
 
     /// Stores secrets of the cluster, by fingerprint. Returns those of `needed` that the Swarm still lacks.
@@ -156,7 +156,7 @@ impl ManagerEngine {
         }
         let new =
             random_key().map_err(|error| StoreError::Unavailable(format!("cannot read /dev/urandom: {error}")))?;
-        if key::keep(&self.engine, &name, &new).await? {
+        if key::store(&self.engine, &name, &new).await? {
             return Ok(TicketKey::new(new));
         }
         // Another process created it first.
@@ -265,7 +265,7 @@ impl Engine {
     async fn managers(&self) -> Result<(Vec<NodeId>, Vec<IpAddr>), EngineError> {
         let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
         let options = Some(ListNodesOptions { filters });
-        let nodes = self.ask(QUERY_TIMEOUT, async |docker| docker.list_nodes(options).await).await?;
+        let nodes = self.send_request(QUERY_TIMEOUT, async |docker| docker.list_nodes(options).await).await?;
         let addresses = nodes.iter().filter_map(|node| node.manager_status.as_ref()?.addr.as_ref()?.parse().ok());
         let ips: BTreeSet<IpAddr> = addresses.map(|address: SocketAddr| address.ip()).collect();
         let voters = nodes.into_iter().filter(|node| node.manager_status.is_some());
@@ -298,7 +298,7 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
     let remembered = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let own = match remembered {
         Some(own) => own,
-        None => match ask_own_node(engine).await {
+        None => match read_own_node(engine).await {
             Ok(own) => own,
             Err(leadership) => return leadership,
         },
@@ -314,10 +314,10 @@ async fn observe_leader(engine: &Engine, uid: &ClusterUid, known: &OwnNode) -> L
 }
 
 /// Returns the ID of the local node, if it is a manager. `docker info` reports a missing leader only in its `Error` field.
-async fn ask_own_node(engine: &Engine) -> Result<String, Leadership> {
+async fn read_own_node(engine: &Engine) -> Result<String, Leadership> {
     let info = || {
         let engine = engine.clone();
-        async move { engine.ask(QUERY_TIMEOUT, async |docker| docker.info().await).await }
+        async move { engine.send_request(QUERY_TIMEOUT, async |docker| docker.info().await).await }
     };
     let info = first_answer(info, 2).await.map_err(unanswered)?;
     own_node(info.swarm.unwrap_or_default())
@@ -328,7 +328,7 @@ async fn list_managers(engine: &Engine) -> Result<Vec<models::Node>, EngineError
         let engine = engine.clone();
         let filters = Some(HashMap::from([("role".to_owned(), vec!["manager".to_owned()])]));
         let options = ListNodesOptions { filters };
-        async move { engine.ask(QUERY_TIMEOUT, async |docker| docker.list_nodes(Some(options)).await).await }
+        async move { engine.send_request(QUERY_TIMEOUT, async |docker| docker.list_nodes(Some(options)).await).await }
     };
     // At a constant interval, so that a new leader acts within a second. The list is cheap.
     first_answer(managers, 1).await
@@ -359,13 +359,13 @@ fn unanswered(error: EngineError) -> Leadership {
 
 /// Returns the ID of the local node, if it is a manager and the Swarm has a leader.
 fn own_node(swarm: SwarmInfo) -> Result<String, Leadership> {
-    let said = swarm.error.unwrap_or_default();
-    if is_no_leader_error(&said) {
-        return Err(Leadership::NoLeader(words_of(&said).to_owned()));
+    let error_text = swarm.error.unwrap_or_default();
+    if is_no_leader_error(&error_text) {
+        return Err(Leadership::NoLeader(words_of(&error_text).to_owned()));
     }
     let no_manager = || Err(Leadership::Unknown("Docker is not a Swarm manager".to_owned()));
     match swarm.local_node_state.unwrap_or(LocalNodeState::EMPTY) {
-        _ if !said.is_empty() => Err(Leadership::Unknown(words_of(&said).to_owned())),
+        _ if !error_text.is_empty() => Err(Leadership::Unknown(words_of(&error_text).to_owned())),
         LocalNodeState::ACTIVE if swarm.control_available == Some(true) => {
             swarm.node_id.filter(|id| !id.is_empty()).map_or_else(no_manager, Ok)
         }
@@ -394,12 +394,13 @@ fn leadership_from_nodes(own: &str, managers: &[models::Node], uid: &ClusterUid)
 
 /// Returns all nodes with the number of their running tasks.
 async fn list_nodes(engine: &Engine, uid: &ClusterUid) -> Result<SwarmView, String> {
-    let told = |error: EngineError| error.to_string();
+    let to_error = |error: EngineError| error.to_string();
     let every = None::<ListNodesOptions>;
-    let listed = engine.ask(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await).await.map_err(told)?;
+    let listed =
+        engine.send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await).await.map_err(to_error)?;
     let mut nodes = listed.into_iter().map(|node| node_of(node, uid)).collect::<Result<Vec<_>, _>>()?;
     nodes.sort_unstable_by(|one, other| one.id.cmp(&other.id));
-    let mut running = count_tasks(engine, &[("desired-state", vec!["running".to_owned()])]).await.map_err(told)?;
+    let mut running = count_tasks(engine, &[("desired-state", vec!["running".to_owned()])]).await.map_err(to_error)?;
     let draining: Vec<String> = nodes
         .iter()
         .filter(|node| node.availability == Availability::Drain && node.state != NodeState::Down)
@@ -408,7 +409,7 @@ async fn list_nodes(engine: &Engine, uid: &ClusterUid) -> Result<SwarmView, Stri
     // Tasks that are stopping. On other nodes, this list is only history.
     if !draining.is_empty() {
         let ending = [("desired-state", vec!["shutdown".to_owned(), "remove".to_owned()]), ("node", draining)];
-        for (node, tasks) in count_tasks(engine, &ending).await.map_err(told)? {
+        for (node, tasks) in count_tasks(engine, &ending).await.map_err(to_error)? {
             *running.entry(node).or_default() += tasks;
         }
     }
@@ -426,7 +427,7 @@ async fn count_tasks(engine: &Engine, filters: &[(&str, Vec<String>)]) -> Result
     let filters: HashMap<String, Vec<String>> =
         filters.iter().map(|(name, values)| ((*name).to_owned(), values.clone())).collect();
     let options = ListTasksOptions { filters: Some(filters) };
-    let tasks = engine.ask(CALL_TIMEOUT, async |docker| docker.list_tasks(Some(options)).await).await?;
+    let tasks = engine.send_request(CALL_TIMEOUT, async |docker| docker.list_tasks(Some(options)).await).await?;
     let mut counted = BTreeMap::new();
     for task in tasks {
         let state = task.status.and_then(|status| status.state);

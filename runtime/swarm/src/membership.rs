@@ -46,7 +46,7 @@ pub enum SwarmMembership {
 impl Engine {
     /// True if Docker answers.
     pub async fn answers(&self) -> bool {
-        self.ask(QUERY_TIMEOUT, async |docker| docker.ping().await).await.is_ok()
+        self.send_request(QUERY_TIMEOUT, async |docker| docker.ping().await).await.is_ok()
     }
 
     /// Returns the machine's state in a Swarm.
@@ -54,9 +54,9 @@ impl Engine {
     /// # Errors
     /// If Docker does not answer within `timeout`.
     pub async fn part(&self, timeout: Duration) -> Result<SwarmMembership, EngineError> {
-        let info = self.ask(timeout, async |docker| docker.info().await).await?;
+        let info = self.send_request(timeout, async |docker| docker.info().await).await?;
         let swarm = info.swarm.unwrap_or_default();
-        let said = words_of(&swarm.error.unwrap_or_default()).to_owned();
+        let error_text = words_of(&swarm.error.unwrap_or_default()).to_owned();
         Ok(match (swarm.local_node_state, swarm.node_id.filter(|node| !node.is_empty())) {
             (Some(LocalNodeState::ACTIVE), Some(node)) => SwarmMembership::Active {
                 node: NodeId::new(node),
@@ -66,7 +66,7 @@ impl Engine {
             (Some(LocalNodeState::LOCKED), _) => SwarmMembership::Locked,
             (None | Some(LocalNodeState::INACTIVE | LocalNodeState::EMPTY), _) => SwarmMembership::None,
             (Some(LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::ACTIVE), _) => {
-                SwarmMembership::Pending(said)
+                SwarmMembership::Pending(error_text)
             }
         })
     }
@@ -84,7 +84,7 @@ impl Engine {
             subnet_size: overlay_pool.map(|_| OVERLAY_PREFIX),
             ..SwarmInitRequest::default()
         };
-        self.ask(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.send_request(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
     }
 
     /// Returns the address pools of the Swarm's overlay networks.
@@ -108,7 +108,7 @@ impl Engine {
             force_new_cluster: Some(true),
             ..SwarmInitRequest::default()
         };
-        self.ask(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
+        self.send_request(JOIN_TIMEOUT, async |docker| docker.init_swarm(request).await).await.map(drop)
     }
 
     /// Returns the Swarm's join token for a role.
@@ -130,20 +130,20 @@ impl Engine {
     /// If Docker does not answer or is not a manager, or another process changes the Swarm's settings at the same time.
     pub async fn rotate_join_tokens(&self, roles: &BTreeSet<NodeRole>) -> Result<(), EngineError> {
         let swarm = self.swarm().await?;
-        let unsaid = || EngineError::Silent("Docker did not return the Swarm's settings".to_owned());
+        let no_settings = || EngineError::Silent("Docker did not return the Swarm's settings".to_owned());
         let version = swarm.version.and_then(|version| version.index).and_then(|index| i64::try_from(index).ok());
-        let (Some(version), Some(spec)) = (version, swarm.spec) else { return Err(unsaid()) };
+        let (Some(version), Some(spec)) = (version, swarm.spec) else { return Err(no_settings()) };
         let options = UpdateSwarmOptions {
             version,
             rotate_worker_token: roles.contains(&NodeRole::Worker),
             rotate_manager_token: roles.contains(&NodeRole::Manager),
             rotate_manager_unlock_key: false,
         };
-        self.ask(CALL_TIMEOUT, async |docker| docker.update_swarm(spec, options).await).await.map(drop)
+        self.send_request(CALL_TIMEOUT, async |docker| docker.update_swarm(spec, options).await).await.map(drop)
     }
 
     pub(crate) async fn swarm(&self) -> Result<Swarm, EngineError> {
-        self.ask(QUERY_TIMEOUT, async |docker| docker.inspect_swarm().await).await
+        self.send_request(QUERY_TIMEOUT, async |docker| docker.inspect_swarm().await).await
     }
 
     /// Joins the Swarm of one of `managers` at the IP address `ip`.
@@ -159,7 +159,7 @@ impl Engine {
             join_token: Some(token.expose().to_owned()),
             ..SwarmJoinRequest::default()
         };
-        self.ask(JOIN_TIMEOUT, async |docker| docker.join_swarm(request).await).await
+        self.send_request(JOIN_TIMEOUT, async |docker| docker.join_swarm(request).await).await
     }
 }
 
@@ -197,8 +197,8 @@ mod tests {
         fake.engine.init_swarm([10, 0, 0, 1].into(), None).await.unwrap();
         assert_eq!(fake.engine.overlay_pools().await.unwrap(), [pool]);
         let asked = fake.asked();
-        let said = r#""DefaultAddrPool":["10.128.0.0/9"],"SubnetSize":24"#;
-        assert!(asked[0].contains(said) && !asked[1].contains("Pool"), "{asked:?}");
+        let error_text = r#""DefaultAddrPool":["10.128.0.0/9"],"SubnetSize":24"#;
+        assert!(asked[0].contains(error_text) && !asked[1].contains("Pool"), "{asked:?}");
     }
 
     #[tokio::test]

@@ -39,18 +39,19 @@ pub struct NodeOnDisk {
 /// If the certificate cannot be read.
 pub fn node_on_disk(directory: &Path) -> io::Result<Option<NodeOnDisk>> {
     let path = directory.join(CERTIFICATE);
-    let told = |why: String| io::Error::other(format!("{}: {why}", path.display()));
+    let to_error = |why: String| io::Error::other(format!("{}: {why}", path.display()));
     match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(told(error.to_string())),
+        Err(error) => return Err(to_error(error.to_string())),
         Ok(there) if there.len() > MAX_CERTIFICATE_BYTES => {
-            return Err(told("too large for a certificate".into()));
+            return Err(to_error("too large for a certificate".into()));
         }
         Ok(_) => {}
     }
-    let bytes = fs::read(&path).map_err(|error| told(error.to_string()))?;
+    let bytes = fs::read(&path).map_err(|error| to_error(error.to_string()))?;
     let has_raft = fs::read_dir(directory.join(RAFT)).is_ok_and(|mut entries| entries.next().is_some());
-    let (node, is_manager, expires_s) = named(&bytes).ok_or_else(|| told("not the certificate of a node".into()))?;
+    let (node, is_manager, expires_s) =
+        named(&bytes).ok_or_else(|| to_error("not the certificate of a node".into()))?;
     Ok(Some(NodeOnDisk { node, is_manager, expires_s, has_raft }))
 }
 

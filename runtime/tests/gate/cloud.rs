@@ -76,8 +76,8 @@ impl Provider for Cloud {
         sleep(Duration::from_millis(call.id.0 * 1_709 % SLOWEST_MS)).await;
         let admitted = admission();
         let at = SystemClock.now().boot_ms;
-        let said = if admitted.is_ok() { "SENT" } else { "HELD" };
-        let _ = writeln!(std::io::stdout(), "{said} {epoch} {at} {} {}", call.address, call.action.verb());
+        let verdict = if admitted.is_ok() { "SENT" } else { "HELD" };
+        let _ = writeln!(std::io::stdout(), "{verdict} {epoch} {at} {} {}", call.address, call.action.verb());
         match admitted {
             Err(why) => Outcome::NotSent(why),
             Ok(()) => Outcome::Refused(CallError {

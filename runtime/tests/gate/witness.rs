@@ -84,14 +84,19 @@ impl Witness {
             let place = directory.path().join(member.as_str());
             let mut child = controller::start(member, &uid, beside.engine().socket(), &place, &graph);
             let lines = BufReader::new(child.stdout.take().expect("its output")).lines();
-            let (by, told) = (member.clone(), Arc::clone(&sent));
+            let (by, sent_log) = (member.clone(), Arc::clone(&sent));
             // The thread ends with the child process.
             std::thread::spawn(move || {
                 for line in lines.map_while(Result::ok) {
                     let words: Vec<&str> = line.split(' ').collect();
-                    if let [said @ ("SENT" | "HELD"), epoch, at, ..] = words.as_slice() {
+                    if let [verdict @ ("SENT" | "HELD"), epoch, at, ..] = words.as_slice() {
                         let (epoch, at_ms) = (epoch.parse().expect("an epoch"), at.parse().expect("a time"));
-                        told.lock().unwrap().push(Sent { by: by.clone(), epoch, at_ms, admitted: *said == "SENT" });
+                        sent_log.lock().unwrap().push(Sent {
+                            by: by.clone(),
+                            epoch,
+                            at_ms,
+                            admitted: *verdict == "SENT",
+                        });
                     }
                 }
             });

@@ -11,7 +11,7 @@ use super::machines::Provider;
 use super::report::{Outcome, Report, Section};
 
 /// Names that the file declares itself, and reserved names without a keyword.
-const TAKEN: [&str; 13] = [
+const RESERVED_NAMES: [&str; 13] = [
     "name",
     "image",
     "machine_type",
@@ -153,7 +153,7 @@ fn add_groups(report: &mut Report, cluster: &mut Cluster, groups: &[Group], used
         let why = "no group has managers; add a group with the role swarm.Manager and set it as `leader`";
         report.note(Outcome::Changed, &first.at, why);
     }
-    let mut taken: BTreeSet<String> = TAKEN.iter().map(|name| (*name).to_owned()).collect();
+    let mut taken: BTreeSet<String> = RESERVED_NAMES.iter().map(|name| (*name).to_owned()).collect();
     let names: Vec<String> = groups.iter().map(|group| unique(&mut taken, identifier(&group.id), '_')).collect();
     let all_fields: Vec<Vec<Field>> = groups.iter().map(|group| fields(cluster, group, &mut taken)).collect();
     cluster.node = all_fields[leader.unwrap_or(0)].clone();

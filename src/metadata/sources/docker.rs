@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use kit_graph::{Instance, Value};
 use kit_loader::{FetchError, Fetcher, Limits};
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 use url::Url;
 
 use super::{MAX_ANSWER_BYTES, QUERY_TIMEOUT, argument};
@@ -24,7 +24,7 @@ impl MetadataSource for DockerSource {
         "docker"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let engine = Engine::of(question.provider.as_ref(), &self.default_socket)?;
         let value = match question.path.as_str() {
             "version" => engine.version()?,

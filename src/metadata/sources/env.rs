@@ -1,6 +1,6 @@
 //! `meta.env`: environment variables of kitc.
 
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
 /// The environment of this process.
 #[derive(Debug, Default, Clone, Copy)]
@@ -11,7 +11,7 @@ impl MetadataSource for EnvSource {
         "env"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let name = &question.path;
         match std::env::var(name) {
             Ok(text) => Ok(MetadataAnswer::text(text, "the environment")),

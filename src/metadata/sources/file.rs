@@ -5,7 +5,7 @@ use std::io::{ErrorKind, Read as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
 use super::{MAX_ANSWER_BYTES, argument, without_line_break};
 
@@ -27,7 +27,7 @@ impl MetadataSource for FileSource {
         "file"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let path = argument(&question.arguments)?;
         if path.is_empty() {
             return Err(MetadataError::new("the path is empty"));

@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use kit_loader::{FetchError, Fetcher, Limits};
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 use url::Url;
 
 use super::{MAX_ANSWER_BYTES, QUERY_TIMEOUT, argument, without_line_break};
@@ -20,7 +20,7 @@ impl MetadataSource for HttpSource {
         "http"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let text = argument(&question.arguments)?;
         let url =
             Url::parse(text).map_err(|error| MetadataError::new(format!("\"{text}\" is not a valid URL: {error}")))?;

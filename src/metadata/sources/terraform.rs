@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource, MetadataValue};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 use serde::Deserialize;
 use serde_json::Value as Json;
 
@@ -37,7 +37,7 @@ impl MetadataSource for TerraformSource {
         "terraform"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let path = self.directory.join(argument(&question.arguments)?);
         let unreadable = |why: &str| {
             MetadataError::new(format!("cannot read `{}`: {why}", path.display()))

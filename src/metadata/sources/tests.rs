@@ -17,8 +17,8 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 
 use super::*;
 
-fn question(path: &str, argument: Option<&str>) -> MetadataQuestion {
-    MetadataQuestion {
+fn question(path: &str, argument: Option<&str>) -> MetadataQuery {
+    MetadataQuery {
         path: path.to_owned(),
         arguments: argument.iter().map(|text| ("path".to_owned(), Value::String((*text).to_owned()))).collect(),
         provider: None,
@@ -300,7 +300,7 @@ fn docker_returns_versions_and_image_digests() {
         ],
     );
     let ask = |path: &str, image: Option<&str>| {
-        docker_source().look_up(&MetadataQuestion { provider: Some(provider.clone()), ..question(path, image) })
+        docker_source().look_up(&MetadataQuery { provider: Some(provider.clone()), ..question(path, image) })
     };
     let data = |answer: Result<MetadataAnswer, MetadataError>| match answer.expect("an answer").value {
         MetadataValue::Data(Value::String(text)) => text,
@@ -322,13 +322,13 @@ fn docker_returns_versions_and_image_digests() {
 fn docker_reports_a_missing_engine() {
     let directory = tempfile::tempdir().expect("a directory");
     let ask = |host: &str| {
-        why(docker_source().look_up(&MetadataQuestion { provider: Some(provider(host)), ..question("version", None) }))
+        why(docker_source().look_up(&MetadataQuery { provider: Some(provider(host)), ..question("version", None) }))
     };
     let missing = ask(&format!("unix://{}", directory.path().join("docker.sock").display()));
     assert!(missing.starts_with("cannot query Docker at") && missing.contains("No such file"), "{missing}");
     assert!(ask("ssh://host").contains("only over a Unix socket of this machine"));
     let other = engine(&directory.path().join("other.sock"), &[("/version", json("[]"))]);
-    let answer = docker_source().look_up(&MetadataQuestion { provider: Some(other), ..question("version", None) });
+    let answer = docker_source().look_up(&MetadataQuery { provider: Some(other), ..question("version", None) });
     assert!(why(answer).contains("is not a Docker Engine: unexpected response to /version"));
 }
 
@@ -349,7 +349,7 @@ impl MetadataSource for Slow {
         "slow"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         match question.path.as_str() {
             "hangs" => thread::sleep(Duration::from_secs(60)),
             "panics" => panic!("a bug in a source"),

@@ -43,7 +43,8 @@ impl Evaluator<'_> {
     }
 
     fn duplicate_address(&mut self, ip: IpAddr, first: Member, second: Member, reported: &mut Vec<Span>) {
-        let (Some((first_span, first_name)), Some((span, name))) = (self.ip_place(first), self.ip_place(second)) else {
+        let (Some((first_span, first_name)), Some((span, name))) = (self.ip_location(first), self.ip_location(second))
+        else {
             return;
         };
         // A duplicate member is reported already. A `for` or a machine that sets the same IP for all members is reported once.
@@ -70,7 +71,7 @@ impl Evaluator<'_> {
     }
 
     /// The place of the IP of a member, and the address of the member.
-    fn ip_place(&mut self, (def, index): Member) -> Option<(Span, String)> {
+    fn ip_location(&mut self, (def, index): Member) -> Option<(Span, String)> {
         let member = self.member_value(def, index)?;
         let population = self.population(def).ok()?;
         let entry = population.entries.get(index as usize)?;

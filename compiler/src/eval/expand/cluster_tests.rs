@@ -20,7 +20,7 @@ impl<'a> Evaluator<'a> {
             },
             _ => None,
         };
-        self.given_by_test = test.given.iter().filter_map(param).collect();
+        self.given_by_test = test.parameters.iter().filter_map(param).collect();
         let expanded = self.expand();
         self.test(test);
         expanded

@@ -123,19 +123,19 @@ pub(crate) fn at(view: &View, end: u32) -> Option<Context> {
         },
         _ => return None,
     };
-    around(&parent, &mut context);
+    add_variables(&parent, &mut context);
     Some(context)
 }
 
 fn field(view: &View, field: &SyntaxNode, token: &SyntaxToken) -> Option<Context> {
     // Values have their own nodes, so the first token of a field is its name.
-    let around = field.parent()?;
+    let add_variables = field.parent()?;
     if field.first_token().as_ref() != Some(token) {
         return None;
     }
-    match around.kind() {
+    match add_variables.kind() {
         SyntaxKind::FILE => Some(Context::new(Wanted::Declaration)),
-        SyntaxKind::BLOCK => block(view, &around),
+        SyntaxKind::BLOCK => block(view, &add_variables),
         _ => None,
     }
 }
@@ -143,7 +143,7 @@ fn field(view: &View, field: &SyntaxNode, token: &SyntaxToken) -> Option<Context
 /// Context of a field name in a block.
 fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
     let mut context = Context::new(Wanted::Field);
-    around(block, &mut context);
+    add_variables(block, &mut context);
     let index = view.index()?;
     let mut owner = block.parent()?;
     let mut in_member = false;
@@ -272,7 +272,7 @@ fn named_type(path: &SyntaxNode, token: &SyntaxToken) -> Context {
 }
 
 /// Adds the variables in scope at a node.
-fn around(node: &SyntaxNode, context: &mut Context) {
+fn add_variables(node: &SyntaxNode, context: &mut Context) {
     for node in node.ancestors() {
         if let Some(repeated) = ast::For::cast(node.clone()) {
             context.variables.extend(repeated.names().map(|name| name.text().to_owned()));

@@ -16,7 +16,7 @@ const GENERATED: [&str; 5] =
 fn generate(grammar: &str) -> tempfile::TempDir {
     let directory = tempfile::tempdir().expect("a directory");
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut said = Vec::new();
+    let mut printed = Vec::new();
     generate_parser_in_directory(
         root,
         Some(directory.path()),
@@ -26,10 +26,10 @@ fn generate(grammar: &str) -> tempfile::TempDir {
         None,
         true,
         OptLevel::default(),
-        &mut said,
+        &mut printed,
     )
     .expect("a grammar without conflicts");
-    assert!(said.is_empty(), "{said:?}");
+    assert!(printed.is_empty(), "{printed:?}");
     directory
 }
 

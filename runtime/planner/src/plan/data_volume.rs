@@ -25,7 +25,7 @@ impl<'s> Planner<'s> {
         let approval = Approval::ReplaceVolume(address.clone());
         let newest = match self.restore_order(address) {
             // A machine may exist that expects this volume.
-            _ if operation.request.is_some() => return Ok(true),
+            _ if operation.request_hash.is_some() => return Ok(true),
             Some((_, after)) => after,
             None if self.is_approved(&approval) => operation.generation,
             None => return Ok(true),
@@ -56,7 +56,8 @@ impl<'s> Planner<'s> {
             self.wait(Some(address), Condition::VolumeDeleted { has_snapshots: wanted.snapshots.is_some() });
             return Err(Condition::DependsOn { address: address.clone() });
         }
-        if operation.request.is_some() || restore.as_ref().is_some_and(|(_, after)| operation.generation < *after) {
+        if operation.request_hash.is_some() || restore.as_ref().is_some_and(|(_, after)| operation.generation < *after)
+        {
             // The tokens of this generation belong to the former volume.
             return match self.confirmation_wait_ms(it) {
                 0 => self.update.start(&it.address, operation.kind, &operation.revision, 0, input.policy),

@@ -268,7 +268,7 @@ impl<'s> Planner<'s> {
             slots: ranges(chosen.iter().filter_map(|it| it.address.slot())),
             generation,
             revision: revision.clone(),
-            request: first.request,
+            request: first.hash,
             request_slot: first_slot,
             begun_wall_ms: input.now.wall_ms,
         };
@@ -299,7 +299,7 @@ impl<'s> Planner<'s> {
             let first = Address::of_slot(&batch.group, batch.request_slot);
             let token = Token::of_generation(&state.uid, &first, batch.generation);
             let request = machine_request(&state.uid, spec, &first, batch.generation, token);
-            request.is_some_and(|request| request.request == batch.request)
+            request.is_some_and(|request| request.hash == batch.request)
         })
     }
 

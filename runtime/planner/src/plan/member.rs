@@ -130,7 +130,8 @@ impl<'s> Planner<'s> {
         let wanted = self.wanted_revision(it, operation, dead);
         let is_new_volume = it.has_volume() && it.observed.volume().is_none();
         // Before a request is recorded, only a volume may have been requested.
-        let is_unsent = operation.request.is_none() && input.state.operations.contains_key(address) && !is_new_volume;
+        let is_unsent =
+            operation.request_hash.is_none() && input.state.operations.contains_key(address) && !is_new_volume;
         if *wanted != operation.revision && (is_unsent || self.confirmation_wait_ms(it) == 0) {
             self.update.start(address, operation.kind, wanted, 0, input.policy)?;
             let restarted = self.update.state().operation(address);
@@ -207,8 +208,8 @@ impl<'s> Planner<'s> {
         if self.joins_as_new_node(it, operation) {
             request = with_boot(request, |boot| boot.new_node = true);
         }
-        let is_recorded = match &operation.request {
-            Some(recorded) => *recorded == request.request,
+        let is_recorded = match &operation.request_hash {
+            Some(recorded) => *recorded == request.hash,
             None => self.reproduces_batch(address, spec),
         };
         if !is_recorded {
@@ -224,19 +225,19 @@ impl<'s> Planner<'s> {
         if input.reconcile_state.retries.is_lost(address, &request.token, input.inventory.at) {
             return self.count_failure(it, operation, "the provider does not list the new machine", None);
         }
-        let hash = request.request.clone();
+        let hash = request.hash.clone();
         let why = it.observed.dead().map_or("none exists".to_owned(), |dead| format!("machine {} is gone", dead.id));
         self.send_creation(address, request, why)?;
         let is_new = operation.generation == self.update.generation();
-        if operation.request.is_none() && (is_new || input.state.operations.contains_key(address)) {
-            self.update.operation(address)?.request = Some(hash);
+        if operation.request_hash.is_none() && (is_new || input.state.operations.contains_key(address)) {
+            self.update.operation(address)?.request_hash = Some(hash);
         }
         Ok(())
     }
 
     /// Requests a machine. It may get any free IP address that no member of the current revision owns.
     pub(super) fn send_creation(&mut self, address: &Address, request: MachineRequest, why: String) -> StepResult {
-        let request = MachineRequest { pinned: Arc::clone(&self.input.pinned_ips), ..request };
+        let request = MachineRequest { reserved_ips: Arc::clone(&self.input.pinned_ips), ..request };
         self.send(address, Action::CreateMachine(Arc::new(request)), why)
     }
 
@@ -743,7 +744,7 @@ impl<'s> Planner<'s> {
         if restore.as_ref().is_some_and(|(_, after)| operation.generation < *after) {
             let left_ms = self.confirmation_wait_ms(it);
             let has_volume = it.observed.volume().is_some();
-            if left_ms == 0 || (operation.request.is_none() && has_volume) {
+            if left_ms == 0 || (operation.request_hash.is_none() && has_volume) {
                 // With the generation of this operation, a new volume would look like one from before the order.
                 return self
                     .update
@@ -766,7 +767,7 @@ impl<'s> Planner<'s> {
             if self.has_lost_volume(it) {
                 if !is_replaced {
                     let is_started = self.update.state().operations.contains_key(address);
-                    if is_started && operation.request.is_none() && !operation.stops_machine() {
+                    if is_started && operation.request_hash.is_none() && !operation.stops_machine() {
                         // Other members do not wait until an operator decides.
                         self.end(address);
                     }

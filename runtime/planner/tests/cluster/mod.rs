@@ -255,7 +255,7 @@ impl TestCluster {
         let spec = &self.specs[after("revision").unwrap_or("A")];
         let address = Address::of_slot(words[1], 1);
         let token = Token::of_generation(&self.state.uid, &address, generation);
-        machine_request(&self.state.uid, spec, &address, generation, token).expect("a slot of the group").request
+        machine_request(&self.state.uid, spec, &address, generation, token).expect("a slot of the group").hash
     }
 
     /// Applies one line.
@@ -424,7 +424,7 @@ impl TestCluster {
                     kind: kind(words[2]),
                     generation: Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(4)),
                     revision: RevisionId::from(after("revision").unwrap_or("A")),
-                    request: after("request").map(ContentHash::from),
+                    request_hash: after("request").map(ContentHash::from),
                     pending_termination: after("terminating").map(MachineId::from).into_iter().collect(),
                     rebooted: has("rebooted"),
                     availability: after("availability").map(|_| Availability::Active),
@@ -720,7 +720,7 @@ fn changes(text: &mut String, before: &ClusterState, after: &ClusterState) {
         }
         let _ = write!(text, "  {address}: {:?} generation {}", operation.kind, operation.generation);
         let _ = write!(text, " of {}", operation.revision);
-        if operation.request.is_some() {
+        if operation.request_hash.is_some() {
             let _ = write!(text, ", request recorded");
         }
         for machine in &operation.pending_termination {

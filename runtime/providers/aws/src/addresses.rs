@@ -12,7 +12,7 @@ use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::{PAGE, filter};
 use crate::machines::Creation;
-use crate::provider::{Admitted, send_request};
+use crate::provider::{GuardedCall, send_request};
 use crate::subnets::Subnet;
 
 /// Number of addresses at the start of a subnet that EC2 reserves. It also reserves the last one.
@@ -24,13 +24,13 @@ impl Creation<'_> {
     ///
     /// # Errors
     /// If EC2 refuses it for another reason, or does not answer.
-    pub(crate) async fn reserve_pinned(&self, subnet: &Subnet, call: &Admitted<'_>) -> Result<bool, Outcome> {
+    pub(crate) async fn reserve_pinned(&self, subnet: &Subnet, call: &GuardedCall<'_>) -> Result<bool, Outcome> {
         // An operator only creates members, and quorum recovery must not wait for it.
         if !subnet.is_kits || !matches!(self.authority, Authority::Lease(_)) {
             return Ok(false);
         }
         let in_subnet = |ip: &&IpAddr| matches!(ip, IpAddr::V4(ip) if subnet.cidr.contains(ip));
-        let pinned = self.request.pinned.iter().filter(in_subnet);
+        let pinned = self.request.reserved_ips.iter().filter(in_subnet);
         let pinned: Vec<IpNet> = pinned.map(|ip| IpNet::from(*ip)).collect();
         let missing = |reserved: &[IpNet]| {
             let is_missing = |ip: &&IpNet| !reserved.iter().any(|range| range.contains(*ip));
@@ -74,7 +74,7 @@ impl Creation<'_> {
     /// If no address is free, or EC2 does not answer.
     pub(crate) async fn choose_ip(&self, subnet: &Subnet, tried: &[IpAddr]) -> Result<IpAddr, Outcome> {
         let mut taken = self.connection.held_in(&subnet.id).await.map_err(Failure::before_sending)?;
-        taken.extend(self.request.pinned.iter().chain(tried).copied());
+        taken.extend(self.request.reserved_ips.iter().chain(tried).copied());
         free_ip(subnet.cidr, &taken, &self.request.token).ok_or_else(|| {
             let why = format!("subnet {} has no free IP address", subnet.id);
             refused(ErrorClass::Capacity, "InsufficientFreeAddressesInSubnet", why)

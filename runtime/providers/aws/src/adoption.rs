@@ -12,7 +12,7 @@ use kit_model::{Address, ClusterUid, Generation, ProviderError, ResourceSpec, Sp
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 use crate::listing::filter;
-use crate::provider::{Admitted, send_request};
+use crate::provider::{GuardedCall, send_request};
 use crate::references::text;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceTag, Tags};
@@ -44,9 +44,9 @@ fn none(id: &str, what: &str) -> ProviderError {
 
 /// Sends a request and returns the one resource of its answer.
 macro_rules! only {
-    ($request:expr, $things:ident, $id:expr, $what:literal) => {
+    ($request:expr, $field:ident, $id:expr, $what:literal) => {
         match $request.send().await.map_err(|error| Failure::of(&error)) {
-            Ok(answer) => answer.$things.unwrap_or_default().into_iter().next().ok_or_else(|| none($id, $what))?,
+            Ok(answer) => answer.$field.unwrap_or_default().into_iter().next().ok_or_else(|| none($id, $what))?,
             Err(failure) if failure.is_not_found() => return Err(none($id, $what)),
             Err(failure) => return Err(failure.into_provider()),
         }
@@ -63,7 +63,7 @@ impl<'s> AdoptionInput<'s> {
         if let Some(resource) = self.spec.resources.iter().find(|resource| resource.address == *address) {
             return self.check_resource(resource, id).await;
         }
-        let place = self.place_of(address)?;
+        let place = self.require_target(address)?;
         if id.starts_with(INSTANCE) {
             return Ok(self.check_machine(&place, id).await?.0);
         }
@@ -73,9 +73,9 @@ impl<'s> AdoptionInput<'s> {
         }
     }
 
-    fn place_of(&self, address: &'s Address) -> Result<AdoptionTarget<'s>, ProviderError> {
+    fn require_target(&self, address: &'s Address) -> Result<AdoptionTarget<'s>, ProviderError> {
         let none = || failed("NoSuchAddress", format!("the file has no resource, member or slot {address}"));
-        self.place(address).ok_or_else(none)
+        self.find_target(address).ok_or_else(none)
     }
 
     async fn check_resource(&self, resource: &ResourceSpec, id: &str) -> Result<String, ProviderError> {
@@ -272,7 +272,7 @@ impl<'s> AdoptionInput<'s> {
             ownership.push(tags::tag(tags::ADOPTED, uid.as_str()));
             return self.mark(id, ownership).await;
         }
-        let place = self.place_of(address)?;
+        let place = self.require_target(address)?;
         let machine = id.starts_with(INSTANCE).then_some(id);
         let volume = match machine {
             Some(machine) => self.check_machine(&place, machine).await?.1,
@@ -302,7 +302,7 @@ impl<'s> AdoptionInput<'s> {
             return Ok(());
         }
         let create = self.connection.writer.create_tags().resources(id).set_tags(Some(ownership)).send();
-        let sent = send_request(&mut Admitted::by(&|| Ok(())), create).await;
+        let sent = send_request(&mut GuardedCall::by(&|| Ok(())), create).await;
         let sent = sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))?;
         sent.map(|_| ()).map_err(Failure::into_provider)
     }
@@ -315,7 +315,7 @@ impl Connection {
         let names = [tags::CLUSTER, tags::ADDRESS, tags::READY, tags::ADOPTED, tags::RESOURCE];
         let ownership = names.iter().map(|name| Tag::builder().key(*name).build()).collect();
         let delete = self.writer.delete_tags().resources(id).set_tags(Some(ownership)).send();
-        let sent = send_request(&mut Admitted::by(&|| Ok(())), delete).await;
+        let sent = send_request(&mut GuardedCall::by(&|| Ok(())), delete).await;
         match sent.map_err(|outcome| failed("NotSent", format!("{outcome:?}")))? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() => Ok(()),

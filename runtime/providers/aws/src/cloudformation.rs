@@ -369,7 +369,7 @@ impl Stack<'_> {
             content: request.content.clone(),
             token: request.token.clone(),
         };
-        let mut tags = tags::of_ownership(self.cluster(), &ownership, &request.request);
+        let mut tags = tags::of_ownership(self.cluster(), &ownership, &request.hash);
         tags::add_labels(&mut tags, fields.get("labels"));
         tags::add_labels(&mut tags, fields.get("tags"));
         let mut instance = json!({

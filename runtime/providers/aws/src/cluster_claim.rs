@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 use crate::policy;
-use crate::provider::{Admitted, send_request};
+use crate::provider::{GuardedCall, send_request};
 use crate::tags;
 
 /// Maximum length of a role's name.
@@ -68,7 +68,7 @@ fn needs_administrator(error: ProviderError, what: &str) -> ProviderError {
 }
 
 /// Error for a cluster in another region than `here`, or in an unknown one.
-fn elsewhere(role: &str, cluster: &str, region: Option<&str>, here: &str) -> ProviderError {
+fn wrong_region(role: &str, cluster: &str, region: Option<&str>, here: &str) -> ProviderError {
     let key = tags::REGION;
     conflict(match region {
         Some(there) => format!(
@@ -92,7 +92,7 @@ macro_rules! sent {
         let request = $request;
         let mut attempt = 1;
         loop {
-            match send_request(&mut Admitted::by(&always), request.clone().send()).await.map_err(unsent)? {
+            match send_request(&mut GuardedCall::by(&always), request.clone().send()).await.map_err(unsent)? {
                 Err(failure) if failure.may_have_worked() && attempt < ATTEMPTS => {
                     attempt += 1;
                     sleep(PAUSE).await;
@@ -144,7 +144,7 @@ impl Connection {
         }
         match text(tags::REGION) {
             Some(region) if region == self.region => Ok(Some(ClusterClaim { uid: ClusterUid::from(uid) })),
-            region => Err(elsewhere(&name, cluster, region, &self.region)),
+            region => Err(wrong_region(&name, cluster, region, &self.region)),
         }
     }
 

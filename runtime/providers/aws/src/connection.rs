@@ -17,7 +17,7 @@ const CALL_TIME: Duration = Duration::from_secs(20);
 const CONNECT_TIME: Duration = Duration::from_secs(5);
 
 /// Attempts of a request that only reads. A request that changes something is sent once.
-const ASKED: u32 = 4;
+const READ_ATTEMPTS: u32 = 4;
 
 /// The clients of one region.
 #[derive(Debug, Clone)]
@@ -51,7 +51,7 @@ impl Connection {
         let guarded = SharedHttpClient::new(GuardedClient(http));
         let reader = aws_sdk_ec2::config::Builder::from(&config)
             .http_client(guarded.clone())
-            .retry_config(RetryConfig::standard().with_max_attempts(ASKED));
+            .retry_config(RetryConfig::standard().with_max_attempts(READ_ATTEMPTS));
         let writer = aws_sdk_ec2::config::Builder::from(&config)
             .http_client(guarded.clone())
             .retry_config(RetryConfig::disabled());

@@ -147,9 +147,9 @@ impl Failure {
         E: ProvideErrorMetadata + std::error::Error + 'static,
     {
         let status = error.raw_response().map_or(0, |response| response.status().as_u16());
-        match error.as_service_error().and_then(|said| said.code()) {
+        match error.as_service_error().and_then(|reply| reply.code()) {
             Some(code) => {
-                let message = error.as_service_error().and_then(|said| said.message()).unwrap_or_default();
+                let message = error.as_service_error().and_then(|reply| reply.message()).unwrap_or_default();
                 let meaning = meaning_of(code, status, message);
                 Self::Answered { code: code.to_owned(), message: message.to_owned(), meaning }
             }
@@ -217,18 +217,18 @@ const NO_CREDENTIALS: &str = "no credentials found in chain";
 
 /// Joins the causes of an SDK error, which its own text shows only in part. Absent credentials have a text of their own.
 fn in_words(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut said = error.to_string();
+    let mut reply = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {
         let text = next.to_string();
-        if !said.contains(&text) {
-            said = format!("{said}: {text}");
+        if !reply.contains(&text) {
+            reply = format!("{reply}: {text}");
         }
         cause = next.source();
     }
-    match said.split_once(NO_CREDENTIALS) {
+    match reply.split_once(NO_CREDENTIALS) {
         Some((_, sources)) => no_credentials(sources),
-        None => said,
+        None => reply,
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use aws_config::imds;
 use aws_config::provider_config::ProviderConfig;
 use kit_graph::Value;
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery};
 
 use crate::connection::http;
 
@@ -34,7 +34,7 @@ pub async fn rebalance_recommendation(check_every: Duration) {
 }
 
 /// Answers a question below `meta.aws.instance`.
-pub(crate) async fn look_up(path: &str, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+pub(crate) async fn look_up(path: &str, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
     let service = client();
     let meta = |rest: &str| format!("/latest/meta-data/{rest}");
     let path = match path {

@@ -17,7 +17,7 @@ use tokio::time::timeout;
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::filter;
-use crate::provider::{Admitted, done, sent};
+use crate::provider::{GuardedCall, done, sent};
 use crate::references::{int, list, of_network, text};
 use crate::resources::{Creation, id_of};
 use crate::tags;
@@ -46,9 +46,9 @@ pub(crate) fn listeners(fields: &Properties) -> impl Iterator<Item = &Properties
 
 impl Creation<'_> {
     /// Creates or changes the load balancer of a security group, with its target groups and listeners. May be repeated.
-    pub(crate) async fn apply_load_balancer(&self, group: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn apply_load_balancer(&self, group: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let elb = &self.connection.elb;
-        let arn = self.place_load_balancer(group, call).await?;
+        let arn = self.ensure_load_balancer_subnets(group, call).await?;
         let shown = elb.describe_listeners().load_balancer_arn(&arn).send().await;
         let mut former = shown.map_err(|error| Failure::of(&error).before_sending())?.listeners.unwrap_or_default();
         let existing = self.connection.target_groups_named(group).await.map_err(Failure::before_sending)?;
@@ -81,7 +81,7 @@ impl Creation<'_> {
     }
 
     /// Creates the load balancer, or changes its subnets. Returns its ARN.
-    async fn place_load_balancer(&self, group: &str, call: &mut Admitted<'_>) -> Result<String, Outcome> {
+    async fn ensure_load_balancer_subnets(&self, group: &str, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
         let elb = &self.connection.elb;
         let subnets = self.load_balancer_subnets().await?;
         let scheme =
@@ -144,7 +144,7 @@ impl Creation<'_> {
         group: &str,
         listener: &Properties,
         existing: &[TargetGroup],
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<String, Outcome> {
         let elb = &self.connection.elb;
         let port = int(listener, "target_port").unwrap_or_default();
@@ -258,7 +258,7 @@ impl Connection {
         group: &ResourceId,
         machines: &[MachineId],
         is_registered: bool,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let targets = || Some(machines.iter().map(|id| TargetDescription::builder().id(id.as_str()).build()).collect());
         let (_, arns) = self.target_groups(group.as_str()).await.map_err(Failure::before_sending)?;

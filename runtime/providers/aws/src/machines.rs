@@ -25,7 +25,7 @@ use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::filter;
 use crate::policy::types_of;
-use crate::provider::{Admitted, done, send_request};
+use crate::provider::{GuardedCall, done, send_request};
 use crate::references::{Attempt, IdCache, int, of_network, text};
 use crate::subnets::{Subnet, rotate};
 use crate::tags::{self, ResourceTag};
@@ -169,7 +169,7 @@ pub(crate) fn has_root_disk(machine: &Properties) -> bool {
 }
 
 impl Creation<'_> {
-    pub(crate) async fn run(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let request = self.request;
         let machine = &request.machine.properties;
         if request.machine.kind != MACHINE {
@@ -187,7 +187,7 @@ impl Creation<'_> {
             content: request.content.clone(),
             token: request.token.clone(),
         };
-        let mut own = tags::of_ownership(self.cluster, &ownership, &request.request);
+        let mut own = tags::of_ownership(self.cluster, &ownership, &request.hash);
         tags::add_labels(&mut own, machine.get("labels"));
         tags::add_labels(&mut own, machine.get("tags"));
         let part = tags::of_part(self.cluster, &request.address);
@@ -261,7 +261,7 @@ impl Creation<'_> {
         &self,
         launch: &RunInstancesFluentBuilder,
         interface: &Interface,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let machine = &self.request.machine.properties;
         let kinds: Vec<&str> = types_of(machine).collect();
@@ -275,7 +275,7 @@ impl Creation<'_> {
         let token = &self.request.token;
         let chooses_ip = self.chooses_ip(subnets.first(), call).await?;
         let varies = has_others || chooses_ip;
-        let mut attempt = match self.known.asked(token) {
+        let mut attempt = match self.known.next_attempt(token) {
             Some(attempt) => attempt,
             None if !varies || !self.created_by_another_manager(kinds.len() > 1 || chooses_ip).await? => {
                 Attempt::default()
@@ -291,7 +291,7 @@ impl Creation<'_> {
             }
             // Without an answer, the same request is sent again: the machine may exist.
             if varies {
-                self.known.asks(token, attempt);
+                self.known.record_attempt(token, attempt);
             }
             let interface = interface.specification(subnet, self.request.ip.or(attempt.ip), machine);
             let request = launch.clone().network_interfaces(interface);
@@ -303,13 +303,13 @@ impl Creation<'_> {
                     continue;
                 }
                 Err(failure) if failure.is_insufficient_capacity() && has_others => {
-                    self.known.asks(token, Attempt::default());
+                    self.known.record_attempt(token, Attempt::default());
                     Err(failure.into_outcome())
                 }
                 // Another machine took it first.
                 Err(failure) if failure.is("InvalidIPAddress.InUse") && attempt.ip.is_some() => {
                     tried.extend(attempt.ip.take());
-                    self.known.asks(token, attempt);
+                    self.known.record_attempt(token, attempt);
                     if tried.len() < MAX_ADDRESSES {
                         continue;
                     }
@@ -330,7 +330,7 @@ impl Creation<'_> {
     }
 
     /// True if Kit chooses a free IP address of the subnet, because EC2 might assign a member's. A member gets its own in any case.
-    async fn chooses_ip(&self, subnet: Option<&Subnet>, call: &Admitted<'_>) -> Result<bool, Outcome> {
+    async fn chooses_ip(&self, subnet: Option<&Subnet>, call: &GuardedCall<'_>) -> Result<bool, Outcome> {
         let Some(subnet) = subnet else { return Ok(false) };
         let reserved = self.reserve_pinned(subnet, call).await;
         Ok(self.request.ip.is_none() && !reserved?)
@@ -380,7 +380,7 @@ impl Creation<'_> {
         let answer = asked.map_err(|error| Failure::of(&error))?;
         let mut machines = answer.reservations().iter().flat_map(|reservation| reservation.instances());
         let tags = machines.next().map(|instance| tags::by_name(instance.tags()));
-        Ok(tags.map(|tags| tags.get(tags::REQUEST).is_some_and(|made| made == self.request.request.as_str())))
+        Ok(tags.map(|tags| tags.get(tags::REQUEST).is_some_and(|made| made == self.request.hash.as_str())))
     }
 
     /// Outcome if EC2 refuses the token because another request used it: success if that request was the same.
@@ -492,13 +492,13 @@ fn not_allowed(failure: Failure, kind: &str) -> Outcome {
 }
 
 impl Connection {
-    pub(crate) async fn start(&self, machine: &MachineId, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn start(&self, machine: &MachineId, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         done(call, self.writer.start_instances().instance_ids(machine.as_str()).send()).await
     }
 
     /// Reboots a machine. If its host fails, stops the machine instead: the controller starts it again, and EC2 then runs it on another host,
     /// with the same IP address and volumes.
-    pub(crate) async fn reboot(&self, machine: &MachineId, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn reboot(&self, machine: &MachineId, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         // If the state of the host is unknown, or the role of an older cluster does not allow a stop, the machine is rebooted.
         if self.is_on_failing_host(machine).await.unwrap_or(false) {
             match send_request(call, self.writer.stop_instances().instance_ids(machine.as_str()).send()).await? {
@@ -531,7 +531,7 @@ impl Connection {
         &self,
         machines: &[MachineId],
         tags: &BTreeMap<String, Option<String>>,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let ids = || Some(machines.iter().map(ToString::to_string).collect());
         let tags = tags.iter().map(|(name, value)| Tag::builder().key(name).set_value(value.clone()).build());
@@ -547,7 +547,7 @@ impl Connection {
     }
 
     /// Terminates one machine. A batch would fail for all machines of a zone if one of them has termination protection.
-    pub(crate) async fn terminate(&self, machine: &MachineId, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn terminate(&self, machine: &MachineId, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         done(call, self.writer.terminate_instances().instance_ids(machine.as_str()).send()).await
     }
 }

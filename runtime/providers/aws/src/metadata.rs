@@ -2,7 +2,7 @@
 
 use aws_sdk_ec2::types::ImageState;
 use kit_graph::Value;
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
 use crate::connection::{Connection, ambient_region};
 use crate::errors::Failure;
@@ -19,7 +19,7 @@ impl MetadataSource for AwsSource {
         "aws"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let event_loop = tokio::runtime::Builder::new_current_thread()
             .enable_all()
             .build()
@@ -42,13 +42,13 @@ impl MetadataSource for AwsSource {
 }
 
 /// Returns an argument of the question.
-pub(crate) fn argument(question: &MetadataQuestion, wanted: &str) -> Result<String, MetadataError> {
+pub(crate) fn argument(question: &MetadataQuery, wanted: &str) -> Result<String, MetadataError> {
     let found = question.arguments.iter().find(|(name, _)| name == wanted).and_then(|(_, value)| value.as_str());
     found.map(str::to_owned).ok_or_else(|| MetadataError::new(format!("missing argument `{wanted}`")))
 }
 
 /// Returns the region of the cluster.
-pub(crate) fn region_of(question: &MetadataQuestion) -> Result<&str, MetadataError> {
+pub(crate) fn region_of(question: &MetadataQuery) -> Result<&str, MetadataError> {
     let region = question.provider.as_ref().and_then(|provider| provider.properties.get("region"));
     region.and_then(Value::as_str).ok_or_else(|| MetadataError::new("the provider has no region"))
 }
@@ -66,7 +66,7 @@ async fn region() -> Result<MetadataAnswer, MetadataError> {
 }
 
 /// Finds parts of an existing network by a tag. Subnets are returned with their addresses, other parts by ID.
-async fn network(question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
     let (name, tag) = (argument(question, "name")?, argument(question, "tag")?);
     let region = region_of(question)?;
     let ec2 = Connection::to(region).await.reader;
@@ -110,7 +110,7 @@ async fn network(question: &MetadataQuestion) -> Result<MetadataAnswer, Metadata
     }
 }
 
-async fn image(question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
     let (name, owner) = (argument(question, "name")?, argument(question, "owner")?);
     let region = region_of(question)?;
     let connection = Connection::to(region).await;
@@ -120,8 +120,8 @@ async fn image(question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataEr
     let mut newest: Option<(String, String, String)> = None;
     while let Some(page) = pages.next().await {
         let page = page.map_err(|error| {
-            let said = Failure::of(&error).into_provider();
-            MetadataError::new(format!("cannot list images in {region}: {said}"))
+            let reply = Failure::of(&error).into_provider();
+            MetadataError::new(format!("cannot list images in {region}: {reply}"))
                 .with_help("to see the credentials that are used, run `aws sts get-caller-identity`")
         })?;
         for image in page.images.unwrap_or_default() {

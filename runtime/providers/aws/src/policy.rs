@@ -63,8 +63,8 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
     let machines = machines.chain(spec.members.values().map(|member| &member.machine)).map(|one| &one.properties);
     let volumes = spec.members.values().filter_map(|member| member.volume.as_deref());
     let used = ExternalResources::by(machines, volumes);
-    if let Some(looks) = policy["Statement"][0]["Action"].as_array_mut() {
-        looks.extend(used.looks.iter().map(|look| format!("ec2:{look}").into()));
+    if let Some(read_actions) = policy["Statement"][0]["Action"].as_array_mut() {
+        read_actions.extend(used.read_actions.iter().map(|look| format!("ec2:{look}").into()));
     }
     let Some(statements) = policy["Statement"].as_array_mut() else { return policy };
     statements.extend(used.statements(region, &["ec2:RunInstances"]));
@@ -325,9 +325,9 @@ fn elb(actions: &[&str]) -> Vec<String> {
 #[derive(Debug, Default)]
 struct ExternalResources {
     /// Read permissions: for the image of a root disk, and for interruptions of spot instances.
-    looks: BTreeSet<&'static str>,
+    read_actions: BTreeSet<&'static str>,
     /// Existing subnets, security groups, VPCs and placement groups, as the ends of their ARNs.
-    places: BTreeSet<String>,
+    existing_resources: BTreeSet<String>,
     /// IAM roles.
     roles: BTreeSet<String>,
     /// KMS keys.
@@ -346,36 +346,40 @@ impl ExternalResources {
         for machine in machines {
             volumes.extend(machine.get("data_volume").and_then(Field::as_map));
             used.tags |= machine.contains_key("tags");
-            used.looks.extend(has_root_disk(machine).then_some("DescribeImages"));
-            used.looks.extend(is_spot(machine).then_some("DescribeSpotInstanceRequests"));
+            used.read_actions.extend(has_root_disk(machine).then_some("DescribeImages"));
+            used.read_actions.extend(is_spot(machine).then_some("DescribeSpotInstanceRequests"));
             used.roles.extend(owned(machine, "role"));
             used.keys.extend(owned(machine, "disk_key"));
-            used.places.extend(text(machine, "placement_group").map(|group| format!("placement-group/{group}")));
+            used.existing_resources
+                .extend(text(machine, "placement_group").map(|group| format!("placement-group/{group}")));
             if let Some(Field::Map(subnets)) = of_network(machine, "subnets") {
-                used.places.extend(subnets.iter().map(|(subnet, _)| format!("subnet/{subnet}")));
-                used.places.extend(of_network(machine, "id").and_then(Field::as_str).map(|vpc| format!("vpc/{vpc}")));
+                used.existing_resources.extend(subnets.iter().map(|(subnet, _)| format!("subnet/{subnet}")));
+                used.existing_resources
+                    .extend(of_network(machine, "id").and_then(Field::as_str).map(|vpc| format!("vpc/{vpc}")));
             }
             let groups = security_groups(machine);
-            used.places.extend(groups.filter_map(Field::as_str).map(|group| format!("security-group/{group}")));
+            used.existing_resources
+                .extend(groups.filter_map(Field::as_str).map(|group| format!("security-group/{group}")));
         }
         for volume in volumes {
             used.keys.extend(owned(volume, "kms_key"));
             used.snapshots |= volume.get("snapshots").is_some_and(|snapshots| *snapshots != Field::Null);
         }
-        used.looks.extend(used.snapshots.then_some("DescribeSnapshots"));
+        used.read_actions.extend(used.snapshots.then_some("DescribeSnapshots"));
         used
     }
 
     /// Returns the statements that allow it, with these actions in existing networks.
     fn statements(&self, region: &str, actions: &[&str]) -> Vec<Value> {
         let mut statements = Vec::new();
-        if !self.places.is_empty() {
-            let places = self.places.iter().map(|place| format!("arn:aws:ec2:{region}:*:{place}"));
+        if !self.existing_resources.is_empty() {
+            let existing_resources =
+                self.existing_resources.iter().map(|place| format!("arn:aws:ec2:{region}:*:{place}"));
             statements.push(json!({
                 "Sid": "UseWhatExists",
                 "Effect": "Allow",
                 "Action": actions,
-                "Resource": places.collect::<Vec<_>>(),
+                "Resource": existing_resources.collect::<Vec<_>>(),
             }));
         }
         if !self.roles.is_empty() {
@@ -437,11 +441,11 @@ pub(crate) fn read(document: &str) -> Option<Value> {
 pub(crate) fn allows_all(policy: &Value, wanted: &Value) -> bool {
     match (policy, wanted) {
         (Value::Object(policy), Value::Object(wanted)) => {
-            let said = |(name, wanted)| policy.get(name).is_some_and(|said| allows_all(said, wanted));
-            policy.len() == wanted.len() && wanted.iter().all(said)
+            let is_allowed = |(name, wanted)| policy.get(name).is_some_and(|granted| allows_all(granted, wanted));
+            policy.len() == wanted.len() && wanted.iter().all(is_allowed)
         }
-        (Value::Array(said), Value::Array(wanted)) => {
-            wanted.iter().all(|wanted| said.iter().any(|said| allows_all(said, wanted)))
+        (Value::Array(granted), Value::Array(wanted)) => {
+            wanted.iter().all(|wanted| granted.iter().any(|granted| allows_all(granted, wanted)))
         }
         _ => policy == wanted,
     }
@@ -508,7 +512,7 @@ pub fn of_operator(graph: &Graph) -> Value {
     let ours = json!({ "StringEquals": { format!("aws:ResourceTag/{CLUSTER}"): cluster } });
     let becomes_ours = json!({ "StringEquals": { format!("aws:RequestTag/{CLUSTER}"): cluster } });
     let ec2 = |names: BTreeSet<&str>| names.into_iter().map(|name| format!("ec2:{name}")).collect::<Vec<_>>();
-    let mut looks = BTreeSet::from([
+    let mut read_actions = BTreeSet::from([
         "DescribeImages",
         "DescribeInstanceTypes",
         "DescribeInstances",
@@ -522,31 +526,31 @@ pub fn of_operator(graph: &Graph) -> Value {
         [("vpc", "DescribeVpcs"), ("subnets", "DescribeSubnets"), ("security_group", "DescribeSecurityGroups")]
     {
         if graph.lookups.keys().any(|key| key.starts_with(&format!("aws.{lookup}("))) {
-            looks.insert(right);
+            read_actions.insert(right);
         }
     }
     if kinds.contains("aws.RouteTable") {
-        looks.insert("DescribeRouteTables");
+        read_actions.insert("DescribeRouteTables");
     }
     if kinds.contains("aws.InternetGateway") {
-        looks.insert("DescribeInternetGateways");
+        read_actions.insert("DescribeInternetGateways");
     }
     if kinds.contains("aws.NatGateway") {
-        looks.insert("DescribeNatGateways");
+        read_actions.insert("DescribeNatGateways");
     }
     if kinds.contains("aws.SecurityGroup") {
-        looks.insert("DescribeSecurityGroups");
+        read_actions.insert("DescribeSecurityGroups");
     }
     let machines = graph.groups.iter().map(|group| &group.machine.properties);
     let members = || graph.groups.iter().flat_map(|group| group.members());
     let volumes = members().filter_map(|member| member.volume.as_deref());
     let used = ExternalResources::by(machines.chain(members().map(|member| &member.machine)), volumes);
-    looks.extend(&used.looks);
+    read_actions.extend(&used.read_actions);
     if kinds.contains("aws.Interface") {
-        looks.insert("DescribeAddresses");
+        read_actions.insert("DescribeAddresses");
     }
     if kinds.contains("aws.Subnet") {
-        looks.insert("GetSubnetCidrReservations");
+        read_actions.insert("GetSubnetCidrReservations");
     }
     let creates: BTreeSet<&str> =
         here().map(|(_, creates, _)| *creates).chain(["CreateVolume", "RunInstances"]).collect();
@@ -574,7 +578,7 @@ pub fn of_operator(graph: &Graph) -> Value {
     }
     if kinds.contains(LOAD_BALANCER) {
         // Elastic Load Balancing makes these calls with the permissions of its caller.
-        looks.extend(["DescribeAccountAttributes", "DescribeInternetGateways", "DescribeVpcs"]);
+        read_actions.extend(["DescribeAccountAttributes", "DescribeInternetGateways", "DescribeVpcs"]);
         asked_for.extend(of_load_balancer_operator(cluster));
     }
     if used.tags {
@@ -625,7 +629,7 @@ pub fn of_operator(graph: &Graph) -> Value {
     let mut policy = json!({
         "Version": "2012-10-17",
         "Statement": [
-            { "Sid": "Look", "Effect": "Allow", "Action": ec2(looks), "Resource": "*" },
+            { "Sid": "Look", "Effect": "Allow", "Action": ec2(read_actions), "Resource": "*" },
             {
                 "Sid": "MakeWhatIsTagged",
                 "Effect": "Allow",
@@ -764,17 +768,17 @@ const ADOPTED: [(&str, &str); 5] =
 ///
 /// # Errors
 /// If a resource cannot be adopted, or the volume of an adopted machine is missing.
-pub fn of_importer(spec: &Spec, things: &[(Address, String)]) -> Result<Value, String> {
+pub fn of_importer(spec: &Spec, adoptions: &[(Address, String)]) -> Result<Value, String> {
     let region = region_of(&spec.provider.properties);
-    let mut resources = Vec::with_capacity(things.len());
-    for (address, id) in things {
+    let mut resources = Vec::with_capacity(adoptions.len());
+    for (address, id) in adoptions {
         let Some((_, kind)) = ADOPTED.iter().find(|(start, _)| id.starts_with(start)) else {
             return Err(format!(
                 "cannot adopt {id}: expected the ID of a VPC, subnet, internet gateway, volume or instance"
             ));
         };
         let has_volume = spec.members.get(address).is_some_and(|member| member.volume.is_some());
-        let named = || things.iter().any(|(other, id)| other == address && id.starts_with("vol-"));
+        let named = || adoptions.iter().any(|(other, id)| other == address && id.starts_with("vol-"));
         if *kind == "instance" && has_volume && !named() {
             return Err(format!("{address} has a volume: add its ID, too, as {address}=vol-…"));
         }

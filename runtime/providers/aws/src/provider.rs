@@ -207,7 +207,7 @@ impl AwsProvider {
             .map(|(_, bytes)| Arc::clone(bytes))
     }
 
-    async fn execute(&self, uid: &ClusterUid, order: &Call, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn execute(&self, uid: &ClusterUid, order: &Call, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let connection = self.connection().await;
         let (known, cluster) = (&self.known, self.cluster.as_str());
         match &order.action {
@@ -332,7 +332,7 @@ impl Provider for AwsProvider {
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        let mut admitted = Admitted::by(admission);
+        let mut admitted = GuardedCall::by(admission);
         match self.execute(uid, call, &mut admitted).await {
             Ok(()) => Outcome::Done,
             Err(outcome) => outcome,
@@ -344,7 +344,7 @@ impl Provider for AwsProvider {
     }
 
     async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
-        let mut operators = Admitted::by(&|| Ok(()));
+        let mut operators = GuardedCall::by(&|| Ok(()));
         self.connection().await.delete_volume(uid, volume, &mut operators).await
     }
 }
@@ -369,12 +369,12 @@ tokio::task_local! {
 ///
 /// A request that changes something is sent only if the lease guard admits it: the guard is asked after signing, right before the first
 /// byte. If it refuses a request, the outcome of the call depends on whether an earlier request of the call was sent.
-pub(crate) struct Admitted<'a> {
+pub(crate) struct GuardedCall<'a> {
     admission: Admission<'a>,
     changed: bool,
 }
 
-impl<'a> Admitted<'a> {
+impl<'a> GuardedCall<'a> {
     pub(crate) const fn by(admission: Admission<'a>) -> Self {
         Self { admission, changed: false }
     }
@@ -388,7 +388,7 @@ impl<'a> Admitted<'a> {
     ///
     /// # Errors
     /// If the guard refuses: `NotSent` for the first request of the call, `Unknown` for a later one.
-    pub(crate) fn ask(&mut self) -> Result<(), Outcome> {
+    pub(crate) fn check_lease(&mut self) -> Result<(), Outcome> {
         match (self.admission)() {
             Ok(()) => {
                 self.changed = true;
@@ -412,7 +412,7 @@ impl<'a> Admitted<'a> {
 /// # Errors
 /// The outcome of the call. [`Outcome::Done`] if there was nothing to do.
 pub(crate) fn sent<T, E>(
-    call: &mut Admitted<'_>,
+    call: &mut GuardedCall<'_>,
     sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> impl Future<Output = Result<T, Outcome>>
 where
@@ -428,7 +428,7 @@ where
 /// # Errors
 /// If it was not sent.
 pub(crate) fn send_request<T, E>(
-    call: &mut Admitted<'_>,
+    call: &mut GuardedCall<'_>,
     sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> impl Future<Output = Result<Result<T, Failure>, Outcome>>
 where
@@ -452,7 +452,7 @@ where
 /// # Errors
 /// The outcome of the call.
 pub(crate) fn done<T, E>(
-    call: &mut Admitted<'_>,
+    call: &mut GuardedCall<'_>,
     sending: impl Future<Output = Result<T, SdkError<E, HttpResponse>>>,
 ) -> impl Future<Output = Result<(), Outcome>>
 where
@@ -480,7 +480,7 @@ enum Attempt<T> {
 ///
 /// # Errors
 /// If the guard refuses it.
-async fn send_guarded<T>(call: &mut Admitted<'_>, sending: impl Future<Output = T>) -> Result<Attempt<T>, Outcome> {
+async fn send_guarded<T>(call: &mut GuardedCall<'_>, sending: impl Future<Output = T>) -> Result<Attempt<T>, Outcome> {
     let (sender, mut asked) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
     let mut sending = pin!(ADMISSION.scope(sender, sending));
     let mut left = false;
@@ -493,7 +493,7 @@ async fn send_guarded<T>(call: &mut Admitted<'_>, sending: impl Future<Output = 
                     // One attempt: the caller decides about retries.
                     Err(Outcome::Unknown("the request was already sent once".to_owned()))
                 } else {
-                    call.ask()
+                    call.check_lease()
                 };
                 left |= admitted.is_ok();
                 // The request may have been cancelled.
@@ -563,12 +563,12 @@ mod tests {
     fn refusal_after_first_request_is_unknown() {
         let over = AtomicBool::new(true);
         let gate = || if over.load(Ordering::SeqCst) { Err("it is over".to_owned()) } else { Ok(()) };
-        let mut call = Admitted::by(&gate);
-        assert_eq!(call.ask(), Err(Outcome::NotSent("it is over".to_owned())));
+        let mut call = GuardedCall::by(&gate);
+        assert_eq!(call.check_lease(), Err(Outcome::NotSent("it is over".to_owned())));
         over.store(false, Ordering::SeqCst);
-        assert_eq!(call.ask(), Ok(()));
+        assert_eq!(call.check_lease(), Ok(()));
         over.store(true, Ordering::SeqCst);
-        assert!(matches!(call.ask(), Err(Outcome::Unknown(why)) if why.ends_with("it is over")));
+        assert!(matches!(call.check_lease(), Err(Outcome::Unknown(why)) if why.ends_with("it is over")));
     }
 
     #[test]

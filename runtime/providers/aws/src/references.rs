@@ -43,7 +43,7 @@ enum Launch {
     /// This process sent it; the next attempt.
     Sent(Attempt),
     /// Another process may have sent it, and EC2 has not shown its machine since.
-    NotShown(Instant),
+    NotListed(Instant),
 }
 
 /// Cached answers of EC2: IDs of resources by uid and address, subnets by network, their reserved ranges, root devices of images, and launches
@@ -73,12 +73,12 @@ impl IdCache {
     }
 
     /// Stores the current or next attempt of a launch.
-    pub(crate) fn asks(&self, token: &Token, attempt: Attempt) {
+    pub(crate) fn record_attempt(&self, token: &Token, attempt: Attempt) {
         self.launches.lock().unwrap_or_else(PoisonError::into_inner).insert(token.clone(), Launch::Sent(attempt));
     }
 
     /// Returns the next attempt of a launch that this process sent.
-    pub(crate) fn asked(&self, token: &Token) -> Option<Attempt> {
+    pub(crate) fn next_attempt(&self, token: &Token) -> Option<Attempt> {
         match self.launches.lock().unwrap_or_else(PoisonError::into_inner).get(token) {
             Some(Launch::Sent(attempt)) => Some(*attempt),
             _ => None,
@@ -88,9 +88,9 @@ impl IdCache {
     /// Stores that EC2 shows no machine of a launch at `now`. Returns true if it would show one that another process created.
     pub(crate) fn is_past_listing_delay(&self, token: &Token, now: Instant) -> bool {
         let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
-        match launches.entry(token.clone()).or_insert(Launch::NotShown(now)) {
+        match launches.entry(token.clone()).or_insert(Launch::NotListed(now)) {
             Launch::Sent(_) => true,
-            Launch::NotShown(since) => now.duration_since(*since) >= LISTING_DELAY,
+            Launch::NotListed(since) => now.duration_since(*since) >= LISTING_DELAY,
         }
     }
 
@@ -206,10 +206,10 @@ mod tests {
         assert!(!known.is_past_listing_delay(&token, now));
         assert!(!known.is_past_listing_delay(&token, now + LISTING_DELAY / 2));
         assert!(known.is_past_listing_delay(&token, now + LISTING_DELAY), "from the first look on");
-        assert_eq!(known.asked(&token), None);
+        assert_eq!(known.next_attempt(&token), None);
         let attempt = Attempt { option: 1, ip: Some([10, 0, 0, 4].into()) };
-        known.asks(&token, attempt);
-        assert_eq!(known.asked(&token), Some(attempt));
+        known.record_attempt(&token, attempt);
+        assert_eq!(known.next_attempt(&token), Some(attempt));
         assert_eq!([attempt, Attempt::default()].map(|it| it.token(&token)), ["t-1-10.0.0.4", "t"]);
     }
 }

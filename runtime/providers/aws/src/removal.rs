@@ -6,12 +6,12 @@ use kit_model::{Address, ClusterUid, Outcome, ProviderError};
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 use crate::listing::filter;
-use crate::provider::{Admitted, send_request};
+use crate::provider::{GuardedCall, send_request};
 
 /// Sends a request of the operator. A resource that is already gone is no error.
 macro_rules! call {
     ($request:expr) => {
-        match send_request(&mut Admitted::by(&|| Ok(())), $request.send()).await.map_err(unsent)? {
+        match send_request(&mut GuardedCall::by(&|| Ok(())), $request.send()).await.map_err(unsent)? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is_not_found() || failure.is("Gateway.NotAttached") => Ok(()),
             Err(failure) => Err(failure.into_provider()),

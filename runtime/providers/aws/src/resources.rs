@@ -13,7 +13,7 @@ use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Outcome, Token, VO
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::load_balancers::LOAD_BALANCER;
-use crate::provider::{Admitted, done, send_request, sent};
+use crate::provider::{GuardedCall, done, send_request, sent};
 use crate::references::{IdCache, list, of_network, text};
 use crate::tags::{self, ResourceTag};
 
@@ -53,7 +53,7 @@ pub(crate) fn can_change(from: &Instance, to: &Instance) -> bool {
 
 impl Creation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
-    pub(crate) async fn run(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let resources = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
         let id = match resources.into_iter().find(|there| there.mark.address == *self.address) {
             // The operator corrected the file after AWS refused a part of it, such as a certificate.
@@ -77,7 +77,7 @@ impl Creation<'_> {
     }
 
     /// Changes an existing resource. Its tag is changed last, so that an interrupted change is repeated.
-    async fn change(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn change(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         match self.instance.kind.as_str() {
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 // Until the end, it has neither configuration, so that the former one can be applied again.
@@ -93,7 +93,7 @@ impl Creation<'_> {
         done(call, self.connection.writer.create_tags().resources(id).tags(self.mark()?).send()).await
     }
 
-    async fn create(&self, call: &mut Admitted<'_>) -> Result<String, Outcome> {
+    async fn create(&self, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
         let ec2 = &self.connection.writer;
         let field = |name: &str| text(&self.instance.properties, name).unwrap_or_default();
         match self.instance.kind.as_str() {
@@ -195,7 +195,7 @@ impl Creation<'_> {
 
     /// Resolves duplicates, which two operators or a repeated request can create: the first one stays, and the new one, which is still empty,
     /// is deleted. Returns the ID that stays.
-    async fn only_one(&self, id: String, call: &mut Admitted<'_>) -> Result<String, Outcome> {
+    async fn only_one(&self, id: String, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
         let there = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
         let first = there.into_iter().find(|there| there.mark.address == *self.address).map(|there| there.id);
         match first.filter(|first| *first < id) {
@@ -215,7 +215,7 @@ impl Creation<'_> {
     }
 
     /// Sends the requests that follow the creation. Each may be repeated.
-    async fn finish(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn finish(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let ec2 = &self.connection.writer;
         match self.instance.kind.as_str() {
             "aws.InternetGateway" => {
@@ -234,7 +234,7 @@ impl Creation<'_> {
         }
     }
 
-    async fn finish_routes(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn finish_routes(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let ec2 = &self.connection.writer;
         for route in list(self.instance.properties.get("routes")) {
             let to = route.get("to").and_then(Value::as_str).unwrap_or_default();
@@ -283,7 +283,7 @@ impl Creation<'_> {
         outside.chain(inside).chain(clients).collect()
     }
 
-    async fn open_ports(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn open_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let ec2 = &self.connection.writer;
         let rules: Vec<IpPermission> = self.ports(id).iter().map(IngressRule::permission).collect();
         if rules.is_empty() {
@@ -304,7 +304,7 @@ impl Creation<'_> {
     }
 
     /// Closes all ports that the file does not open.
-    async fn close_ports(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn close_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let asked = self.connection.reader.describe_security_groups().group_ids(id).send().await;
         let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
         let open =
@@ -320,7 +320,7 @@ impl Creation<'_> {
     }
 
     /// Associates the Elastic IP of an interface, unless something else uses it.
-    async fn finish_address(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn finish_address(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let elastic_ip = text(&self.instance.properties, "elastic_ip").unwrap_or_default();
         let associate = self.connection.writer.associate_address().allocation_id(elastic_ip).network_interface_id(id);
         match send_request(call, associate.allow_reassociation(false).send()).await? {
@@ -343,7 +343,7 @@ impl Creation<'_> {
     }
 
     /// Tags a resource as ready, as the last call of several.
-    async fn mark_ready(&self, id: &str, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn mark_ready(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         if self.is_created_atomically() {
             return Ok(());
         }

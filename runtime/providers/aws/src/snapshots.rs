@@ -10,7 +10,7 @@ use kit_model::{Address, ClusterUid, Outcome, Snapshot, SnapshotId, VolumeId};
 use crate::connection::Connection;
 use crate::errors::Failure;
 use crate::listing::{filter, wall_ms};
-use crate::provider::{Admitted, done, sent};
+use crate::provider::{GuardedCall, done, sent};
 use crate::tags;
 
 /// Inputs for a snapshot.
@@ -25,9 +25,14 @@ pub(crate) struct SnapshotRequest<'a> {
 impl SnapshotRequest<'_> {
     /// Takes a snapshot, unless the volume has one that is later than `since_wall_ms`. Then deletes the oldest complete ones, so that `keep` are left.
     /// Snapshots of other tools have the volume's token if they copied its tags, and do not count.
-    pub(crate) async fn take(&self, since_wall_ms: u64, keep: usize, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn take(
+        &self,
+        since_wall_ms: u64,
+        keep: usize,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
         let acts = &self.connection.writer;
-        let shown = self.connection.shown_snapshots(self.uid, self.address).await.map_err(Failure::before_sending)?;
+        let shown = self.connection.tagged_snapshots(self.uid, self.address).await.map_err(Failure::before_sending)?;
         let is_own = |shown: &&ec2::Snapshot| {
             shown.volume_id() == Some(self.volume.as_str())
                 && !shown.tags().iter().any(|tag| tag.key() == Some(tags::TOKEN))
@@ -63,11 +68,11 @@ impl SnapshotRequest<'_> {
 impl Connection {
     /// Returns the snapshots of a member's volumes, the newest first.
     pub(crate) async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, Failure> {
-        Ok(self.shown_snapshots(uid, address).await?.iter().filter_map(snapshot).collect())
+        Ok(self.tagged_snapshots(uid, address).await?.iter().filter_map(snapshot).collect())
     }
 
     /// Returns the snapshots with the tags of a member, the newest first. Those of other tools have them if they copy the tags of the volume.
-    async fn shown_snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<ec2::Snapshot>, Failure> {
+    async fn tagged_snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<ec2::Snapshot>, Failure> {
         let filters = [
             filter(&format!("tag:{}", tags::UID), [uid.as_str().to_owned()]),
             filter(&format!("tag:{}", tags::ADDRESS), [address.as_str().to_owned()]),

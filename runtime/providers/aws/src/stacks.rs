@@ -2,7 +2,7 @@
 
 use aws_config::{BehaviorVersion, Region};
 use kit_graph::Value;
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery};
 
 use crate::connection::http;
 use crate::errors::Failure;
@@ -12,7 +12,7 @@ use crate::metadata::{argument, region_of};
 const INVALID: &str = "ValidationError";
 
 /// Answers a question below `meta.aws.stack`.
-pub(crate) async fn look_up(path: &str, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+pub(crate) async fn look_up(path: &str, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
     let (stack, name) = (argument(question, "stack")?, argument(question, "name")?);
     let region = region_of(question)?;
     let config = aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_owned()));
@@ -23,8 +23,8 @@ pub(crate) async fn look_up(path: &str, question: &MetadataQuestion) -> Result<M
         Err(error) => match Failure::of(&error) {
             failure if failure.is(INVALID) => return Ok(MetadataAnswer::absent(failure.into_provider().message)),
             failure => {
-                let said = failure.into_provider();
-                return Err(MetadataError::new(format!("cannot read stack {stack} in {region}: {said}"))
+                let reply = failure.into_provider();
+                return Err(MetadataError::new(format!("cannot read stack {stack} in {region}: {reply}"))
                     .with_help("to see the credentials that are used, run `aws sts get-caller-identity`"));
             }
         },

@@ -16,7 +16,7 @@ use crate::references::{IdCache, of_network, text};
 use crate::tags;
 
 /// Time for which the subnets of a network are cached. A new revision can add one.
-const KEPT: Duration = Duration::from_secs(60);
+const CACHE_TTL: Duration = Duration::from_secs(60);
 
 /// Subnet for machines.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -63,7 +63,7 @@ impl IdCache {
         let network = format!("{filters:?}");
         let known = self.subnets.lock().unwrap_or_else(PoisonError::into_inner).get(&network).cloned();
         if let Some((at, known)) = known
-            && at.elapsed() < KEPT
+            && at.elapsed() < CACHE_TTL
             && let found = wanted(&known)
             && !found.is_empty()
         {

@@ -93,9 +93,9 @@ pub(crate) fn add_labels(tags: &mut Vec<Tag>, labels: Option<&Value>) {
     let Some(Value::Map(labels)) = labels else { return };
     for (name, value) in labels {
         let Some(value) = value.as_str() else { continue };
-        match tags.iter_mut().find(|said| said.key() == Some(name)) {
+        match tags.iter_mut().find(|existing| existing.key() == Some(name)) {
             None => tags.push(tag(name, value)),
-            Some(said) if name == NAME => *said = tag(name, value),
+            Some(existing) if name == NAME => *existing = tag(name, value),
             Some(_) => {}
         }
     }

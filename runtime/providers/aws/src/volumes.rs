@@ -13,7 +13,7 @@ use kit_model::{
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, refused};
 use crate::listing::{filter, is_going, state};
-use crate::provider::{Admitted, done, send_request};
+use crate::provider::{GuardedCall, done, send_request};
 use crate::references::{IdCache, int, text};
 use crate::tags::{self, Tags};
 
@@ -53,7 +53,7 @@ pub(crate) struct Creation<'a> {
 }
 
 impl Creation<'_> {
-    pub(crate) async fn run(&self, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let (of, machine) = ((self.cluster, self.uid), &self.machine.properties);
         let subnets = self.known.subnets_for(self.connection, of, machine, self.ip).await?;
         // Without an IP address, members are distributed over the zones by their names.
@@ -166,7 +166,7 @@ impl Connection {
         address: &Address,
         volume: &VolumeId,
         machine: &MachineId,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let device = if address.owner().is_some() { DATA_DEVICE } else { DEVICE };
         let attach =
@@ -188,7 +188,7 @@ impl Connection {
         &self,
         volume: &VolumeId,
         properties: &Properties,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let (gib, kind) = (gib_in(properties)?, VolumeType::from(text(properties, "type").unwrap_or("gp3")));
         // Without a value, EC2 keeps the former one.
@@ -234,7 +234,7 @@ impl Connection {
         &self,
         volume: &VolumeId,
         machine: &MachineId,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let asked = self.reader.describe_instances().instance_ids(machine.as_str()).send().await;
         let ended = match asked.map_err(|error| Failure::of(&error)) {
@@ -272,7 +272,7 @@ impl Connection {
         volume: &VolumeId,
         name: &str,
         value: &str,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         done(call, self.writer.create_tags().resources(volume.as_str()).tags(tags::tag(name, value)).send()).await
     }
@@ -294,7 +294,7 @@ impl Connection {
         &self,
         uid: &ClusterUid,
         volume: &VolumeId,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), ProviderError> {
         let asked = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
         let none = || failed("NoSuchVolume", format!("the cluster has no volume {volume}"));

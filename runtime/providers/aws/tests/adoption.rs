@@ -10,8 +10,8 @@ use world::{World, by_hand, create, empty_world, lab, network_by_hand, provider_
 /// Runs one test at a time, because all tests share the log of API calls.
 static TURN: Mutex<()> = Mutex::const_new(());
 
-fn wanted(things: &[(&str, &String)]) -> Adoptions {
-    things.iter().map(|(address, id)| (Address::from(*address), (*id).clone())).collect()
+fn wanted(adoptions: &[(&str, &String)]) -> Adoptions {
+    adoptions.iter().map(|(address, id)| (Address::from(*address), (*id).clone())).collect()
 }
 
 fn made(action: &str) -> usize {
@@ -26,9 +26,9 @@ async fn adopted_network_is_used_and_released() {
     let spec = spec(&world);
     let [vpc, lan, way] = network_by_hand(&world);
     lab("calls-clear", None);
-    let refused = |things: Adoptions| {
+    let refused = |adoptions: Adoptions| {
         let (world, spec) = (&world, &spec);
-        async move { world.provider.check_adoptions(None, spec, &things).await.expect_err("mismatch").message }
+        async move { world.provider.check_adoptions(None, spec, &adoptions).await.expect_err("mismatch").message }
     };
     let why = refused(wanted(&[("net.vpc", &vpc)])).await;
     assert!(why.contains(&format!("net.gateway={way}")), "{why}");
@@ -129,8 +129,8 @@ async fn adopted_machine_belongs_to_member() {
     let refused = |address: &'static str, machine: String| {
         let (world, spec) = (&world, &spec);
         async move {
-            let things = wanted(&[(address, &machine)]);
-            world.provider.check_adoptions(Some(&world.uid), spec, &things).await.expect_err("mismatch").message
+            let adoptions = wanted(&[(address, &machine)]);
+            world.provider.check_adoptions(Some(&world.uid), spec, &adoptions).await.expect_err("mismatch").message
         }
     };
     let [large, _] = machine_by_hand(&world, "t3.large", 2, false);
@@ -149,12 +149,12 @@ async fn adopted_machine_belongs_to_member() {
     let before = world.list().await;
     assert_eq!(before.unmanaged.len(), 1, "{before:#?}");
 
-    let things = wanted(&[("b.m1", &machine)]);
-    let found = world.provider.check_adoptions(Some(&world.uid), &spec, &things).await.expect("it fits");
+    let adoptions = wanted(&[("b.m1", &machine)]);
+    let found = world.provider.check_adoptions(Some(&world.uid), &spec, &adoptions).await.expect("it fits");
     assert!(found[0].1.starts_with(&format!("t3.small at {}, with a volume of 1GiB", world.ip(2))), "{found:?}");
     lab("calls-clear", None);
     for _ in 0..2 {
-        world.provider.adopt(&world.uid, &spec, &things).await.expect("adopted");
+        world.provider.adopt(&world.uid, &spec, &adoptions).await.expect("adopted");
     }
     assert_eq!(
         made("CreateTags"),

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kit_aws::{Adoptions, AwsSource, of_administrator, of_importer, of_managers, of_operator};
 use kit_graph::{Cluster, FORMAT_VERSION, Graph, Resource};
 use kit_model::{
-    Action, Address, Authority, MachineId, MachineState, MetadataQuestion, MetadataSource as _, Outcome, Provider as _,
+    Action, Address, Authority, MachineId, MachineState, MetadataQuery, MetadataSource as _, Outcome, Provider as _,
     Volume, VolumeId, VolumeState,
 };
 use serde_json::Value;
@@ -76,7 +76,7 @@ async fn life_of_a_member(world: &World, address: &str) -> VolumeId {
     let volume = until(world, "a volume", |seen| seen.volume_of(&at).filter(|volume| free(volume)).cloned()).await.id;
     let mut request = world.request(address, 1, Some(world.ip(1)));
     (request.boot.manager, request.boot.has_volume) = (true, true);
-    request.pinned = Arc::new([world.ip(1)].into());
+    request.reserved_ips = Arc::new([world.ip(1)].into());
     done(world, Action::CreateMachine(Arc::new(request))).await;
     let machine = in_state(world, &at, MachineState::Running).await;
     done(world, Action::AttachVolume { volume: volume.clone(), machine: machine.clone() }).await;
@@ -145,20 +145,20 @@ async fn operator_policy_matches_calls() {
     let _turn = TURN.lock().await;
     let Some(adopted) = world::empty_world() else { return };
     let vpc = by_hand(&format!("print(ec2.create_vpc(CidrBlock='{}')['Vpc']['VpcId'])", adopted.cidrs()[0])).remove(0);
-    let things: Adoptions = [("net.vpc".into(), vpc)].into();
-    adopted.provider.adopt(&adopted.uid, &spec(&adopted), &things).await.expect("adopted");
+    let adoptions: Adoptions = [("net.vpc".into(), vpc)].into();
+    adopted.provider.adopt(&adopted.uid, &spec(&adopted), &adoptions).await.expect("adopted");
     let Some(mut world) = world::empty_world() else { return };
     world.by = Authority::Operator;
     let [elastic_ip, _] = elastic_ip_by_hand();
-    let mut things = world.network();
-    things.push(("entry".into(), world.interface(2, &elastic_ip)));
+    let mut adoptions = world.network();
+    adoptions.push(("entry".into(), world.interface(2, &elastic_ip)));
     lab("calls-clear", None);
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
     assert_eq!(asked_for(), allowed(&of_administrator(&spec(&world))));
     lab("calls-clear", None);
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
-    let question = MetadataQuestion {
+    let question = MetadataQuery {
         path: "image".to_owned(),
         arguments: vec![("name".to_owned(), "debian-13-*".into()), ("owner".to_owned(), "136693071363".into())],
         provider: Some((*provider).clone()),
@@ -167,10 +167,10 @@ async fn operator_policy_matches_calls() {
     let asked = tokio::task::spawn_blocking(move || AwsSource.look_up(&question)).await;
     asked.expect("asked").expect("an image");
     world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
-    for (address, described) in &things {
+    for (address, described) in &adoptions {
         done(&world, create(&world.uid, address, Arc::clone(described))).await;
     }
-    let (address, firewall) = things.iter().find(|(_, made)| made.kind == "aws.SecurityGroup").expect("a firewall");
+    let (address, firewall) = adoptions.iter().find(|(_, made)| made.kind == "aws.SecurityGroup").expect("a firewall");
     let mut firewall = (**firewall).clone();
     firewall.properties.remove("inside");
     done(&world, change(address.as_str(), Arc::new(firewall))).await;
@@ -181,7 +181,7 @@ async fn operator_policy_matches_calls() {
     for address in ["web", "a", "b"] {
         world.provider.remove_resource(&world.uid, &address.into()).await.expect("removed");
     }
-    things.push(("web".into(), web));
+    adoptions.push(("web".into(), web));
     world.provider.check_machines(&[world.request("managers.m1", 1, None)]).await.expect("it can be created");
     let volume = life_of_a_member(&world, "managers.m1").await;
     let properties = Arc::new([("size".to_owned(), "2GiB".into())].into_iter().collect());
@@ -197,12 +197,12 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
         world.cluster,
         world.ip(9)
     ));
-    for (address, _) in things.iter().rev() {
+    for (address, _) in adoptions.iter().rev() {
         world.provider.remove_resource(&world.uid, address).await.expect("removed");
     }
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     adopted.provider.remove_resource(&adopted.uid, &"net.vpc".into()).await.expect("released");
-    let resources = things.into_iter().map(|(address, described)| Resource {
+    let resources = adoptions.into_iter().map(|(address, described)| Resource {
         address: address.to_string(),
         kind: described.kind.clone(),
         properties: described.properties.clone(),
@@ -249,17 +249,17 @@ async fn importer_policy_matches_calls() {
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     lab("calls-clear", None);
     let names = ["net.vpc", "net.lan", "net.gateway", "a.m1"];
-    let things: Adoptions = names.map(Address::from).into_iter().zip([vpc, lan, way, volume]).collect();
+    let adoptions: Adoptions = names.map(Address::from).into_iter().zip([vpc, lan, way, volume]).collect();
     provider_of(&world.cluster).cluster_claim(&world.cluster).await.expect("asked").expect("there");
-    world.provider.check_adoptions(None, &spec(&world), &things).await.expect("they match");
-    world.provider.adopt(&world.uid, &spec(&world), &things).await.expect("adopted");
+    world.provider.check_adoptions(None, &spec(&world), &adoptions).await.expect("they match");
+    world.provider.adopt(&world.uid, &spec(&world), &adoptions).await.expect("adopted");
     let calls = asked_for();
     let machine = by_hand(&format!(
         "i = ec2.run_instances(ImageId='{}', InstanceType='t3.small', MinCount=1, MaxCount=1, SubnetId='{}', \
          PrivateIpAddress='{}')['Instances'][0]['InstanceId']\n\
          ec2.get_waiter('instance_running').wait(InstanceIds=[i])\nprint(i)",
         world::image(),
-        things[&"net.lan".into()],
+        adoptions[&"net.lan".into()],
         world.ip(2)
     ));
     lab("calls-clear", None);
@@ -272,13 +272,13 @@ async fn importer_policy_matches_calls() {
     assert!(why.message.contains("net.firewall does not exist yet"), "{why:?}");
     by_hand(&format!("ec2.terminate_instances(InstanceIds=['{}'])", machine[0]));
     let calls = &calls | &asked_for().into_iter().filter(|call| call != "ec2:TerminateInstances").collect();
-    let things: Vec<(Address, String)> = things.into_iter().collect();
-    let policy = of_importer(&spec(&world), &things).expect("a policy");
+    let adoptions: Vec<(Address, String)> = adoptions.into_iter().collect();
+    let policy = of_importer(&spec(&world), &adoptions).expect("a policy");
     assert_eq!(calls, allowed(&policy));
     let ownership = policy["Statement"].as_array().expect("statements").iter();
     let ownership =
         ownership.filter(|statement| statement["Action"] == "ec2:CreateTags").map(|ownership| &ownership["Resource"]);
-    let ids = things.iter().map(|(_, id)| id.as_str());
+    let ids = adoptions.iter().map(|(_, id)| id.as_str());
     assert!(ownership.flat_map(|arns| arns.as_array().expect("ARNs")).zip(ids).all(|(arn, id)| {
         arn.as_str().is_some_and(|arn| arn.starts_with("arn:aws:ec2:us-east-1:") && arn.ends_with(id))
     }));

@@ -41,7 +41,7 @@ fn document() -> BootDocument {
         disk: None,
         data_disk: None,
         spot: false,
-        entry: None,
+        join: None,
     }
 }
 

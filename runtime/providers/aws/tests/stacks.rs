@@ -3,12 +3,12 @@
 mod world;
 
 use kit_aws::AwsSource;
-use kit_model::{MetadataAnswer, MetadataQuestion, MetadataSource as _, MetadataValue};
+use kit_model::{MetadataAnswer, MetadataQuery, MetadataSource as _, MetadataValue};
 use world::{by_hand, endpoint, instance};
 
 fn ask(path: &str, stack: &str, name: &str) -> MetadataAnswer {
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
-    let question = MetadataQuestion {
+    let question = MetadataQuery {
         path: path.to_owned(),
         arguments: vec![("stack".to_owned(), stack.into()), ("name".to_owned(), name.into())],
         provider: Some((*provider).clone()),

@@ -28,7 +28,7 @@ pub(crate) enum BootMethod {
 impl BootMethod {
     fn of(config: Option<&ImageConfig>) -> Self {
         let label = config.and_then(|config| config.labels.as_ref()?.get(USER_DATA));
-        if label.is_some_and(|said| said == "runs") {
+        if label.is_some_and(|text| text == "runs") {
             return Self::Itself;
         }
         // Without an argument, the entrypoint of `docker:dind` would open the engine on TCP.

@@ -53,7 +53,7 @@ impl DockerProvider {
         let made =
             engine.connect()?.create_exec(machine.as_str(), options).await.map_err(|error| engine.error(error))?;
         let started = engine.connect()?.start_exec(&made.id, None).await.map_err(|error| engine.error(error))?;
-        let (mut printed, mut complaint) = (Vec::new(), Vec::new());
+        let (mut printed, mut error_output) = (Vec::new(), Vec::new());
         if let StartExecResults::Attached { mut output, input: mut stdin } = started {
             if let Some(file) = input {
                 // The command reads all before it prints. If it ends early, its exit code has the reason.
@@ -62,7 +62,7 @@ impl DockerProvider {
             }
             while let Some(piece) = output.next().await {
                 let (kept, piece) = match piece.map_err(|error| engine.error(error))? {
-                    LogOutput::StdErr { message } => (&mut complaint, message),
+                    LogOutput::StdErr { message } => (&mut error_output, message),
                     other => (&mut printed, other.into_bytes()),
                 };
                 if kept.len() < MAX_OUTPUT_BYTES {
@@ -74,8 +74,8 @@ impl DockerProvider {
         if ended.exit_code == Some(0) {
             return Ok(Ok(printed));
         }
-        let said = String::from_utf8_lossy(&complaint);
-        let last = said
+        let reply = String::from_utf8_lossy(&error_output);
+        let last = reply
             .lines()
             .map(str::trim)
             .find(|line| !line.is_empty())

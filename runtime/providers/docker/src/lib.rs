@@ -4,11 +4,11 @@
 //! to one container, volume or network.
 
 mod addresses;
-mod admitted;
 mod boot_method;
 mod commands;
 mod engine;
 mod engine_proxy;
+mod guarded_call;
 mod images;
 mod labels;
 mod listing;

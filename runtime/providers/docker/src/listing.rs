@@ -58,12 +58,13 @@ fn inventory(
                 id: VolumeId::from(volume.name.as_str()),
                 ownership: labels::ownership(&volume.labels, uid)?,
                 state,
-                formed: records::says(volumes, FORMED, &volume.name),
+                formed: records::has_record(volumes, FORMED, &volume.name),
             })
         })
         .collect();
     data.sort_by(|a, b| a.id.cmp(&b.id));
-    let (retired, kept) = data.into_iter().partition(|volume| records::says(volumes, RETIRED, volume.id.as_str()));
+    let (retired, kept) =
+        data.into_iter().partition(|volume| records::has_record(volumes, RETIRED, volume.id.as_str()));
     let mut resources: Vec<LiveResource> = networks
         .iter()
         .filter_map(|network| {

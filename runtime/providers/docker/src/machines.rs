@@ -23,8 +23,8 @@ use kit_model::{
 };
 
 use crate::addresses::{IpReservation, ReservedIps};
-use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, machine_id, refusal, refused};
+use crate::guarded_call::GuardedCall;
 use crate::labels::{self, Labels};
 use crate::networks::{MachineNetwork, machine_network};
 use crate::provider::MACHINE_SOCKET;
@@ -57,7 +57,7 @@ fn host_socket(containers: &[ContainerSummary]) -> Option<PathBuf> {
 pub(crate) struct Creation<'a> {
     pub(crate) uid: &'a ClusterUid,
     pub(crate) request: &'a MachineRequest,
-    pub(crate) given: SeedFiles<'a>,
+    pub(crate) seed_files: SeedFiles<'a>,
     /// The Engine's socket, as a path on its host.
     pub(crate) host_socket: Option<&'a Path>,
     pub(crate) chosen: &'a ReservedIps,
@@ -79,14 +79,19 @@ enum Start {
 }
 
 impl Engine {
-    pub(crate) async fn create_machine(&self, creation: &Creation<'_>, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    pub(crate) async fn create_machine(
+        &self,
+        creation: &Creation<'_>,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
         let Creation { uid, request, .. } = creation;
         let fields = fields_of(request).map_err(Outcome::Refused)?;
         let setup = match fields.setup {
             Some(script) => Some(self.resolved(uid, script).await?),
             None => None,
         };
-        let creation = &Creation { given: SeedFiles { setup: setup.as_deref(), ..creation.given }, ..*creation };
+        let creation =
+            &Creation { seed_files: SeedFiles { setup: setup.as_deref(), ..creation.seed_files }, ..*creation };
         for _ in 0..MAX_CHOICES {
             let containers = self.containers().await.map_err(EngineError::into_outcome)?;
             let made = containers.iter().find(|container| {
@@ -150,7 +155,7 @@ impl Engine {
         network: &MachineNetwork,
         volume: Option<&str>,
         ip: IpAddr,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<Start, Outcome> {
         let Creation { uid, request, .. } = creation;
         let name = names::machine(uid, &request.address);
@@ -161,7 +166,7 @@ impl Engine {
         let made = loop {
             let options = CreateContainerOptionsBuilder::new().name(&name).build();
             let connection = self.connect().map_err(EngineError::into_outcome)?;
-            call.ask()?;
+            call.check_lease()?;
             let made = connection.create_container(Some(options), body.clone()).await;
             let made = made.map_err(|error| self.error(error));
             // Each attempt asks for fewer capabilities, so the loop ends.
@@ -181,13 +186,13 @@ impl Engine {
         };
         if self.is_ended(uid, request).await? {
             // Another call created and terminated the machine at the same time.
-            call.ask()?;
+            call.check_lease()?;
             self.take_back(&id).await.map_err(EngineError::into_outcome)?;
             return Ok(Start::Done);
         }
-        match self.start(&id, &request.boot, creation.given, call).await {
+        match self.start(&id, &request.boot, creation.seed_files, call).await {
             Ok(Start::AddressInUse) => {
-                call.ask()?;
+                call.check_lease()?;
                 let taken_back = self.take_back(&id).await.map_err(EngineError::into_outcome)?;
                 // Another process may have started it once the address was free.
                 Ok(if taken_back { Start::AddressInUse } else { Start::Done })
@@ -195,7 +200,7 @@ impl Engine {
             Ok(Start::Done) => Ok(Start::Done),
             Err(Outcome::Refused(error)) => {
                 // It never ran, so it has no data. Its name is free for the next attempt.
-                call.ask()?;
+                call.check_lease()?;
                 let taken_back = self.take_back(&id).await.map_err(EngineError::into_outcome)?;
                 if taken_back { Err(Outcome::Refused(error)) } else { Ok(Start::Done) }
             }
@@ -208,7 +213,7 @@ impl Engine {
         &self,
         name: &str,
         creation: &Creation<'_>,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<Start, Outcome> {
         let Some(there) = self.container(name).await.map_err(EngineError::into_outcome)? else {
             return Err(refused(
@@ -238,12 +243,12 @@ impl Engine {
     }
 
     /// Starts a container that an earlier call with the same token created.
-    async fn finish(&self, id: &MachineId, creation: &Creation<'_>, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn finish(&self, id: &MachineId, creation: &Creation<'_>, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let Some(there) = self.container(id.as_str()).await.map_err(EngineError::into_outcome)? else { return Ok(()) };
         if status(&there) != Some(State::CREATED) {
             return Ok(());
         }
-        match self.start(id, &creation.request.boot, creation.given, call).await? {
+        match self.start(id, &creation.request.boot, creation.seed_files, call).await? {
             Start::Done => Ok(()),
             Start::AddressInUse => Err(self.address_of_in_use(&there, creation.uid).await),
         }
@@ -254,23 +259,23 @@ impl Engine {
         &self,
         id: &MachineId,
         boot: &BootDocument,
-        given: SeedFiles<'_>,
-        call: &mut Admitted<'_>,
+        seed_files: SeedFiles<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<Start, Outcome> {
-        let mut given = SeedFiles {
-            revision: given.revision.filter(|_| boot.seed),
-            secrets: given.secrets.filter(|_| boot.seed),
-            ..given
+        let mut seed_files = SeedFiles {
+            revision: seed_files.revision.filter(|_| boot.seed),
+            secrets: seed_files.secrets.filter(|_| boot.seed),
+            ..seed_files
         };
-        if given.kitc.is_some() && self.has_its_own_kitc(id).await.map_err(EngineError::into_outcome)? {
-            given.kitc = None;
+        if seed_files.kitc.is_some() && self.has_its_own_kitc(id).await.map_err(EngineError::into_outcome)? {
+            seed_files.kitc = None;
         }
-        let archive = seed::archive(boot, given).await.map_err(|error| {
+        let archive = seed::archive(boot, seed_files).await.map_err(|error| {
             refused(ErrorClass::Fatal, "BootDocument", format!("cannot read the files for its first boot: {error}"))
         })?;
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
         let connection = self.connect().map_err(EngineError::into_outcome)?;
-        call.ask()?;
+        call.check_lease()?;
         let body = bollard::body_try_stream(archive.map_ok(Into::into));
         let sent = connection.upload_to_container(id.as_str(), Some(options), body).await;
         sent.map_err(|error| vanished_or(self.error(error), id))?;
@@ -317,9 +322,9 @@ impl Engine {
         }
     }
 
-    async fn run(&self, id: &MachineId, call: &mut Admitted<'_>) -> Result<Start, Outcome> {
+    async fn run(&self, id: &MachineId, call: &mut GuardedCall<'_>) -> Result<Start, Outcome> {
         let connection = self.connect().map_err(EngineError::into_outcome)?;
-        call.ask()?;
+        call.check_lease()?;
         let started = connection.start_container(id.as_str(), None::<StartContainerOptions>).await;
         match started.map_err(|error| self.error(error)) {
             Ok(()) | Err(EngineError::Answered(304, _)) => Ok(Start::Done),
@@ -338,8 +343,8 @@ impl Engine {
         uid: &ClusterUid,
         machine: &MachineId,
         revision: impl Fn(&BootDocument) -> Option<std::sync::Arc<[u8]>>,
-        given: SeedFiles<'_>,
-        call: &mut Admitted<'_>,
+        seed_files: SeedFiles<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let there = self.machine(uid, machine).await?;
         let started = match status(&there) {
@@ -354,7 +359,8 @@ impl Engine {
                 };
                 let revision = revision(&boot);
                 let setup = labels.get(labels::SETUP).map(String::as_str);
-                self.start(machine, &boot, SeedFiles { revision: revision.as_deref(), setup, ..given }, call).await?
+                self.start(machine, &boot, SeedFiles { revision: revision.as_deref(), setup, ..seed_files }, call)
+                    .await?
             }
             other => return Err(wrong_state(machine, other)),
         };
@@ -368,7 +374,7 @@ impl Engine {
         &self,
         uid: &ClusterUid,
         machine: &MachineId,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let there = self.machine(uid, machine).await?;
         match status(&there) {
@@ -377,7 +383,7 @@ impl Engine {
         }
         let options = RestartContainerOptionsBuilder::new().t(REBOOT_GRACE_S).build();
         let connection = self.connect().map_err(EngineError::into_outcome)?;
-        call.ask()?;
+        call.check_lease()?;
         let done = connection.restart_container(machine.as_str(), Some(options)).await;
         match done.map_err(|error| self.error(error)) {
             Ok(()) => Ok(()),
@@ -390,16 +396,16 @@ impl Engine {
         &self,
         uid: &ClusterUid,
         machine: &MachineId,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let Some(there) = self.container(machine.as_str()).await.map_err(EngineError::into_outcome)? else {
             return Ok(());
         };
         let labels = labels_of(&there);
         let ownership = ours(&there, &labels, uid, machine)?;
-        call.ask()?;
+        call.check_lease()?;
         self.note_ended(machine, &ownership, &labels).await.map_err(EngineError::into_outcome)?;
-        call.ask()?;
+        call.check_lease()?;
         self.remove_container(machine, true).await.map_err(EngineError::into_outcome)?;
         self.forget_ended(uid, call).await;
         Ok(())
@@ -443,7 +449,7 @@ impl Engine {
         let ended = records::ended(&volumes, uid).find(|ended| ended.ownership.token == request.token);
         match ended {
             None => Ok(false),
-            Some(ended) if ended.request == request.request.as_str() => Ok(true),
+            Some(ended) if ended.request == request.hash.as_str() => Ok(true),
             Some(ended) => Err(token_reused(&ended.machine)),
         }
     }
@@ -517,10 +523,10 @@ fn body(
         token: request.token.clone(),
     };
     let mut labels = fields.labels.clone();
-    labels.extend(labels::of_ownership(&ownership, &request.request));
+    labels.extend(labels::of_ownership(&ownership, &request.hash));
     labels.insert(labels::IP.to_owned(), ip.to_string());
     labels.insert(labels::BOOT.to_owned(), serde_json::to_string(&request.boot).unwrap_or_default());
-    labels.extend(creation.given.setup.map(|script| (labels::SETUP.to_owned(), script.to_owned())));
+    labels.extend(creation.seed_files.setup.map(|script| (labels::SETUP.to_owned(), script.to_owned())));
     let mount = |typ, source: String, target: &str| Mount {
         typ: Some(typ),
         source: Some(source),
@@ -641,7 +647,7 @@ fn free_ip<'a>(
     containers: &[bollard::models::ContainerSummary],
 ) -> Result<IpReservation<'a>, Outcome> {
     let mut taken: BTreeSet<IpAddr> = listing::known_ips(containers).collect();
-    taken.extend(creation.request.pinned.iter().copied());
+    taken.extend(creation.request.reserved_ips.iter().copied());
     creation.chosen.choose(network.subnet, &taken).ok_or_else(|| {
         let why = format!("subnet {} has no free IP address", network.subnet);
         refused(ErrorClass::Capacity, "NoFreeAddress", why)
@@ -650,7 +656,7 @@ fn free_ip<'a>(
 
 fn same_request(labels: &Labels, request: &MachineRequest) -> Result<(), Outcome> {
     match labels.get(labels::REQUEST) {
-        Some(made) if made == request.request.as_str() => Ok(()),
+        Some(made) if made == request.hash.as_str() => Ok(()),
         _ => Err(token_reused(&MachineId::from(request.address.as_str()))),
     }
 }

@@ -15,17 +15,17 @@ pub(crate) fn cluster_claim(cluster: &str) -> String {
 
 /// Returns the name of the container of `address`.
 pub(crate) fn machine(uid: &ClusterUid, address: &Address) -> String {
-    thing(uid, address)
+    resource_name(uid, address)
 }
 
 /// Returns the name of the network `address`.
 pub(crate) fn network(uid: &ClusterUid, address: &Address) -> String {
-    thing(uid, address)
+    resource_name(uid, address)
 }
 
 /// Returns the name of the volume of `address` that was created in `generation`.
 pub(crate) fn volume(uid: &ClusterUid, address: &Address, generation: Generation) -> String {
-    format!("{}-v{generation}", thing(uid, address))
+    format!("{}-v{generation}", resource_name(uid, address))
 }
 
 /// Returns the name of the record that `volume` has had the state of a node.
@@ -56,7 +56,7 @@ pub(crate) fn host(address: &Address) -> String {
     name.trim_matches('-').to_owned()
 }
 
-fn thing(uid: &ClusterUid, address: &Address) -> String {
+fn resource_name(uid: &ClusterUid, address: &Address) -> String {
     format!("kit-{}-{}", short(uid), plain(address.as_str()))
 }
 

@@ -9,8 +9,8 @@ use kit_model::{
     Address, ClusterUid, ContentHash, ErrorClass, Generation, Outcome, OwnershipTags, ProviderError, Token,
 };
 
-use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, failed, refused};
+use crate::guarded_call::GuardedCall;
 use crate::labels;
 use crate::names;
 
@@ -46,7 +46,7 @@ impl Engine {
         instance: &Instance,
         content: &ContentHash,
         token: &Token,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         if instance.kind != NETWORK {
             let why = format!("the docker provider cannot create a resource of type {}", instance.kind);
@@ -97,7 +97,7 @@ impl Engine {
             ..NetworkCreateRequest::default()
         };
         let connection = self.connect().map_err(EngineError::into_outcome)?;
-        call.ask()?;
+        call.check_lease()?;
         match connection.create_network(request).await.map_err(|error| self.error(error)) {
             Ok(_) => Ok(()),
             Err(EngineError::Answered(_, message)) if message.contains("overlaps") => {

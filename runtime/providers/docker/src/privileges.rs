@@ -56,19 +56,19 @@ pub(crate) fn give(config: &mut HostConfig) {
     // capabilities.
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let last = std::fs::read_to_string("/proc/sys/kernel/cap_last_cap").unwrap_or_default();
-    grant_except(config, &lacking(&status, &last));
+    grant_except(config, &missing_capabilities(&status, &last));
     config.cgroupns_mode = Some(HostConfigCgroupnsModeEnum::PRIVATE);
     // A machine's /run is empty after each boot.
     config.tmpfs = Some([("/run".to_owned(), "exec,mode=755".to_owned())].into());
 }
 
-fn grant_except(config: &mut HostConfig, lacking: &[&str]) {
-    if lacking.is_empty() {
+fn grant_except(config: &mut HostConfig, missing_capabilities: &[&str]) {
+    if missing_capabilities.is_empty() {
         config.privileged = Some(true);
         return;
     }
     config.cap_add = Some(vec!["ALL".to_owned()]);
-    config.cap_drop = Some(lacking.iter().map(|&name| name.to_owned()).collect());
+    config.cap_drop = Some(missing_capabilities.iter().map(|&name| name.to_owned()).collect());
     let unconfined = ["seccomp=unconfined", "apparmor=unconfined", "label=disable"];
     config.security_opt = Some(unconfined.map(str::to_owned).to_vec());
     config.device_cgroup_rules = Some(vec!["a *:* rwm".to_owned()]);
@@ -92,7 +92,7 @@ pub(crate) fn take_back_unknown(config: &mut HostConfig, message: &str) -> bool 
 }
 
 /// Returns the capabilities that the kernel supports but this process cannot get. Empty if they cannot be determined.
-fn lacking(status: &str, last: &str) -> Vec<&'static str> {
+fn missing_capabilities(status: &str, last: &str) -> Vec<&'static str> {
     let bound = status.lines().find_map(|line| line.strip_prefix("CapBnd:"));
     let bound = bound.and_then(|digits| u64::from_str_radix(digits.trim(), 16).ok());
     let (Some(bound), Ok(last)) = (bound, last.trim().parse::<usize>()) else { return Vec::new() };
@@ -106,11 +106,11 @@ mod tests {
 
     #[test]
     fn missing_capabilities_are_dropped() {
-        assert_eq!(lacking("CapBnd:\t000001fffeffffff\n", "40\n"), ["SYS_RESOURCE"]);
-        assert_eq!(lacking("CapBnd:\t000001ffffffffff\n", "40\n"), [""; 0]);
+        assert_eq!(missing_capabilities("CapBnd:\t000001fffeffffff\n", "40\n"), ["SYS_RESOURCE"]);
+        assert_eq!(missing_capabilities("CapBnd:\t000001ffffffffff\n", "40\n"), [""; 0]);
         // Older kernels have fewer capabilities.
-        assert_eq!(lacking("CapBnd:\t0000003fffffffff\n", "37\n"), [""; 0]);
-        assert_eq!(lacking("nothing", "40"), [""; 0]);
+        assert_eq!(missing_capabilities("CapBnd:\t0000003fffffffff\n", "37\n"), [""; 0]);
+        assert_eq!(missing_capabilities("nothing", "40"), [""; 0]);
         let mut full = HostConfig::default();
         grant_except(&mut full, &[]);
         assert_eq!((full.privileged, full.cap_add), (Some(true), None));

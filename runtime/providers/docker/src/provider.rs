@@ -15,8 +15,8 @@ use kit_model::{
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::addresses::ReservedIps;
-use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, machine_id, refused};
+use crate::guarded_call::GuardedCall;
 use crate::machines::{Creation, labels_of};
 use crate::records::{FORMED, RETIRED};
 use crate::seed::SeedFiles;
@@ -171,14 +171,15 @@ impl DockerProvider {
     }
 
     fn revision_for(&self, boot: &BootDocument) -> Option<Arc<[u8]>> {
-        let given = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
-        given.as_ref().filter(|(revision, _)| *revision == boot.revision).map(|(_, bytes)| Arc::clone(bytes))
+        let first = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
+        first.as_ref().filter(|(revision, _)| *revision == boot.revision).map(|(_, bytes)| Arc::clone(bytes))
     }
 
-    async fn execute(&self, uid: &ClusterUid, action: &Action, call: &mut Admitted<'_>) -> Result<(), Outcome> {
+    async fn execute(&self, uid: &ClusterUid, action: &Action, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let engine = &self.engine;
         let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let given = SeedFiles { revision: None, secrets: secrets.as_deref(), setup: None, kitc: self.kitc.as_deref() };
+        let seed_files =
+            SeedFiles { revision: None, secrets: secrets.as_deref(), setup: None, kitc: self.kitc.as_deref() };
         match action {
             Action::CreateResource { address, instance, content, token, .. } => {
                 engine.create_network(uid, address, instance, content, token, call).await
@@ -191,14 +192,14 @@ impl DockerProvider {
                 let creation = Creation {
                     uid,
                     request,
-                    given: SeedFiles { revision: revision.as_deref(), ..given },
+                    seed_files: SeedFiles { revision: revision.as_deref(), ..seed_files },
                     host_socket: self.host_socket.as_deref(),
                     chosen: &self.chosen,
                 };
                 engine.create_machine(&creation, call).await
             }
             Action::StartMachine { machine } => {
-                engine.start_machine(uid, machine, |boot| self.revision_for(boot), given, call).await
+                engine.start_machine(uid, machine, |boot| self.revision_for(boot), seed_files, call).await
             }
             Action::RebootMachine { machine } => engine.reboot_machine(uid, machine, call).await,
             Action::TerminateMachine { machine } => engine.terminate_machine(uid, machine, call).await,
@@ -245,7 +246,7 @@ impl Provider for DockerProvider {
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {
-        let mut admitted = Admitted::by(admission);
+        let mut admitted = GuardedCall::by(admission);
         match self.execute(uid, &call.action, &mut admitted).await {
             Ok(()) => Outcome::Done,
             Err(outcome) => outcome,

@@ -4,8 +4,8 @@
 use bollard::models::{Volume as EngineVolume, VolumeCreateRequest};
 use kit_model::{ClusterClaim, ClusterUid, MachineId, Outcome, OwnershipTags, ProviderError, VolumeId};
 
-use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, failed};
+use crate::guarded_call::GuardedCall;
 use crate::labels::{self, Labels};
 use crate::names;
 
@@ -35,7 +35,7 @@ pub(crate) fn kind(volume: &EngineVolume) -> Option<&str> {
 }
 
 /// True if there is a `record` about `of`.
-pub(crate) fn says(volumes: &[EngineVolume], record: &str, of: &str) -> bool {
+pub(crate) fn has_record(volumes: &[EngineVolume], record: &str, of: &str) -> bool {
     volumes
         .iter()
         .any(|volume| kind(volume) == Some(record) && volume.labels.get(labels::OF).is_some_and(|about| about == of))
@@ -113,7 +113,7 @@ impl Engine {
         uid: &ClusterUid,
         volume: &VolumeId,
         record: &str,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let there = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
         if there.is_none_or(|there| labels::ownership(&there.labels, uid).is_none() || kind(&there).is_some()) {
@@ -122,7 +122,7 @@ impl Engine {
         let name = if record == FORMED { names::formed(volume) } else { names::retired(volume) };
         let labels = [(labels::RECORD, record), (labels::OF, volume.as_str()), (labels::UID, uid.as_str())];
         let labels = labels.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
-        call.ask()?;
+        call.check_lease()?;
         self.volume_once(&name, labels).await.map(|_| ()).map_err(EngineError::into_outcome)
     }
 
@@ -142,14 +142,14 @@ impl Engine {
     }
 
     /// Deletes old records of terminated machines.
-    pub(crate) async fn forget_ended(&self, uid: &ClusterUid, call: &mut Admitted<'_>) {
+    pub(crate) async fn forget_ended(&self, uid: &ClusterUid, call: &mut GuardedCall<'_>) {
         let Ok(volumes) = self.volumes(uid).await else { return };
         let now_s = now_s();
         for volume in volumes.iter().filter(|volume| kind(volume) == Some(ENDED)) {
             let at_s = volume.labels.get(labels::AT_S).and_then(|text| text.parse::<u64>().ok());
             let old = at_s.is_some_and(|at_s| now_s.saturating_sub(at_s) > RECORD_RETENTION_S);
             // Errors do not matter: the next call tries again.
-            if old && (call.ask().is_err() || self.remove_volume_named(&volume.name).await.is_err()) {
+            if old && (call.check_lease().is_err() || self.remove_volume_named(&volume.name).await.is_err()) {
                 return;
             }
         }

@@ -54,10 +54,10 @@ pub(crate) struct SeedFiles<'a> {
 /// created at once.
 pub(crate) async fn archive(
     boot: &BootDocument,
-    given: SeedFiles<'_>,
+    seed_files: SeedFiles<'_>,
 ) -> io::Result<impl Stream<Item = io::Result<Vec<u8>>> + Send + 'static> {
-    let mut files = small_files(boot, given)?;
-    let program = match given.kitc {
+    let mut files = small_files(boot, seed_files)?;
+    let program = match seed_files.kitc {
         None => None,
         Some(path) => {
             let file = File::open(path).await?;
@@ -83,7 +83,7 @@ pub(crate) async fn archive(
 }
 
 /// Returns the archive of all files except the program, without its end.
-fn small_files(boot: &BootDocument, given: SeedFiles<'_>) -> io::Result<Vec<u8>> {
+fn small_files(boot: &BootDocument, seed_files: SeedFiles<'_>) -> io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     for directory in ["var/lib/kit/", "var/lib/cloud/", "var/lib/cloud/seed/"] {
         let mut header = header(0o755, 0);
@@ -93,11 +93,11 @@ fn small_files(boot: &BootDocument, given: SeedFiles<'_>) -> io::Result<Vec<u8>>
     let document = serde_json::to_vec(boot)?;
     let files = [(BOOT_DOCUMENT, 0o600, document.as_slice()), (USER_DATA, 0o700, SCRIPT.as_bytes())];
     // Only root may read them: a revision may have confidential values.
-    let revision = given.revision.map(|bytes| (REVISION, 0o600, bytes));
-    let setup = given.setup.map(|script| (SETUP, 0o600, script.as_bytes()));
-    let secrets = given.secrets.map(Secrets::to_json);
+    let revision = seed_files.revision.map(|bytes| (REVISION, 0o600, bytes));
+    let setup = seed_files.setup.map(|script| (SETUP, 0o600, script.as_bytes()));
+    let secrets = seed_files.secrets.map(Secrets::to_json);
     let secrets = secrets.as_deref().map(|bytes| (SECRETS, 0o600, bytes.as_slice()));
-    let mark = given.kitc.map(|_| (KITC_COPIED, 0o600, [].as_slice()));
+    let mark = seed_files.kitc.map(|_| (KITC_COPIED, 0o600, [].as_slice()));
     for (path, mode, bytes) in files.into_iter().chain(revision).chain(setup).chain(secrets).chain(mark) {
         archive.append_data(&mut header(mode, bytes.len() as u64), path.trim_start_matches('/'), bytes)?;
     }
@@ -123,8 +123,8 @@ mod tests {
 
     use super::*;
 
-    async fn bytes_of(boot: &BootDocument, given: SeedFiles<'_>) -> Vec<u8> {
-        let pieces: Vec<io::Result<Vec<u8>>> = archive(boot, given).await.unwrap().collect().await;
+    async fn bytes_of(boot: &BootDocument, seed_files: SeedFiles<'_>) -> Vec<u8> {
+        let pieces: Vec<io::Result<Vec<u8>>> = archive(boot, seed_files).await.unwrap().collect().await;
         pieces.into_iter().flat_map(Result::unwrap).collect()
     }
 
@@ -144,7 +144,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
+            join: None,
         };
         let directory = tempfile::tempdir().unwrap();
         // Larger than the buffer, and not a multiple of the block size.
@@ -152,10 +152,10 @@ mod tests {
         let path = directory.path().join("kitc");
         std::fs::write(&path, &program).unwrap();
         let secrets = [("f1".to_owned(), SecretText::new("hunter2".to_owned()))].into_iter().collect();
-        let given =
+        let seed_files =
             SeedFiles { revision: Some(b"the graph"), kitc: Some(&path), secrets: Some(&secrets), setup: Some("{}") };
-        let bytes = bytes_of(&boot, given).await;
-        assert_eq!(bytes, bytes_of(&boot, given).await);
+        let bytes = bytes_of(&boot, seed_files).await;
+        assert_eq!(bytes, bytes_of(&boot, seed_files).await);
         assert_eq!(bytes.len() % 512, 0);
         let mut found = Vec::new();
         for entry in tar::Archive::new(bytes.as_slice()).entries().unwrap() {

@@ -8,8 +8,8 @@ use kit_model::{
     VolumeId,
 };
 
-use crate::admitted::Admitted;
 use crate::engine::{Engine, EngineError, failed, machine_id, refused};
+use crate::guarded_call::GuardedCall;
 use crate::labels;
 use crate::names;
 use crate::records::{self, FORMED, RETIRED};
@@ -50,7 +50,7 @@ impl Engine {
         generation: Generation,
         properties: &Properties,
         token: &Token,
-        call: &mut Admitted<'_>,
+        call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let fields = serde_json::to_vec(properties).unwrap_or_default();
         let ownership = OwnershipTags {
@@ -70,7 +70,7 @@ impl Engine {
         if let Some(made) = volumes.iter().find(same_token) {
             return check_same_request(made, &request);
         }
-        if records::says(&volumes, FORMED, &name) {
+        if records::has_record(&volumes, FORMED, &name) {
             // A new volume with the same name would look like the one that had the state.
             return Err(refused(
                 ErrorClass::Fatal,
@@ -80,7 +80,7 @@ impl Engine {
                 ),
             ));
         }
-        call.ask()?;
+        call.check_lease()?;
         let made = self
             .volume_once(&name, labels::of_ownership(&ownership, &request))
             .await
@@ -147,7 +147,7 @@ impl Engine {
                 }
             }
             // An interrupted removal continues here.
-            None if [FORMED, RETIRED].iter().any(|record| records::says(&noted, record, volume.as_str())) => {}
+            None if [FORMED, RETIRED].iter().any(|record| records::has_record(&noted, record, volume.as_str())) => {}
             _ => return Err(failed("NoSuchVolume", format!("the cluster has no volume {volume}"))),
         }
         for record in [names::formed(volume), names::retired(volume)] {

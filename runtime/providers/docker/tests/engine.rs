@@ -162,7 +162,7 @@ async fn worker_has_free_ip_and_no_engine_socket() {
     let workers = (1..=3).map(|slot| {
         let mut request = world.request(&format!("workers.{slot}"), 1, world.machine());
         // IPs of members without a machine: the last two of the subnet.
-        request.pinned = Arc::new([world.ip(26), world.ip(25)].into());
+        request.reserved_ips = Arc::new([world.ip(26), world.ip(25)].into());
         world.call(create(world.sealed(request)))
     });
     let mut workers: Vec<_> = workers.collect();
@@ -438,8 +438,8 @@ async fn memory_and_labels_but_no_reserved_label() {
     let labels = |name: &str| Value::Map([(name.to_owned(), Value::from("a"))].into_iter().collect());
     assert_eq!(world.call(create(world.request("plain.1", 1, with(labels("rack"))))).await, Outcome::Done);
     let id = world.list().await.machines.remove(0).id;
-    let told = world.docker(&["inspect", "-f", "{{.HostConfig.Memory}} {{.Config.Labels.rack}}", id.as_str()]);
-    assert_eq!(told.as_deref(), Some("67108864 a"));
+    let inspected = world.docker(&["inspect", "-f", "{{.HostConfig.Memory}} {{.Config.Labels.rack}}", id.as_str()]);
+    assert_eq!(inspected.as_deref(), Some("67108864 a"));
     let (class, _, message) = refused(world.call(create(world.request("plain.2", 1, with(labels("kit.uid"))))).await);
     assert_eq!(class, ErrorClass::Fatal);
     assert!(message.contains("kit.uid"), "{message}");
@@ -461,9 +461,9 @@ async fn engine_proxy_connects_to_machine() {
     assert_eq!(world.call(create(world.sealed(request))).await, Outcome::Done);
     let id = world.list().await.machines.remove(0).id;
     // If Docker does not run in the machine, the client gets an error message.
-    let said = std::process::Command::new("docker").args(["-H", &through, "version"]).output().expect("docker runs");
-    let said = String::from_utf8_lossy(&said.stderr).into_owned();
-    assert!(said.contains("cannot connect to Docker inside the machine"), "{said}");
+    let printed = std::process::Command::new("docker").args(["-H", &through, "version"]).output().expect("docker runs");
+    let printed = String::from_utf8_lossy(&printed.stderr).into_owned();
+    assert!(printed.contains("cannot connect to Docker inside the machine"), "{printed}");
     world.docker(&["exec", id.as_str(), "systemctl", "start", "docker"]).expect("the machine's engine");
     let name = world::docker(&through, &["info", "-f", "{{.Name}}"]);
     assert_eq!(name.as_deref(), Some("managers-m1"));

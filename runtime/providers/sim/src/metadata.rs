@@ -1,7 +1,7 @@
 //! `meta.sim`: data of the simulated cloud.
 
 use kit_graph::Value;
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuestion, MetadataSource};
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
 use crate::SimSettings;
 
@@ -18,7 +18,7 @@ impl MetadataSource for SimSource {
         "sim"
     }
 
-    fn look_up(&self, question: &MetadataQuestion) -> Result<MetadataAnswer, MetadataError> {
+    fn look_up(&self, question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError> {
         let settings = match &question.provider {
             Some(provider) => SimSettings::from_provider(provider).map_err(MetadataError::new)?,
             None => SimSettings::default(),

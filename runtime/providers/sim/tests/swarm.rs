@@ -415,7 +415,7 @@ fn ip_address_of_a_terminated_member_is_reserved() {
     let mut request = cluster.worker(1, 60);
     assert_eq!(cluster.call("workers.1", Action::CreateMachine(request.clone().into())), Outcome::Done);
     request = cluster.worker(2, 61);
-    request.pinned = std::sync::Arc::default();
+    request.reserved_ips = std::sync::Arc::default();
     assert_eq!(cluster.call("workers.2", Action::CreateMachine(request.into())), Outcome::Done);
     let ips = ["workers.1", "workers.2"].map(|slot| cluster.cloud.live_machines_at(&slot.into()).find_map(|it| it.ip));
     assert_ne!(ips[0], Some(ip(2)));

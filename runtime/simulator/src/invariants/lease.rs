@@ -16,29 +16,29 @@ const MAX_UNNOTICED_FORMED_MS: u64 = 15_000;
 /// Time until a recovery must know that enough managers run again: one listing, and the requests that were already sent.
 const MAX_UNNOTICED_QUORUM_MS: u64 = 30_000;
 
-pub(super) fn i8(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i8(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let (sender, result) = match (&sent.by, sent.call.authority) {
         (Actor::Controller { member, .. }, Authority::Lease(epoch)) => {
-            (format!("{member} in epoch {epoch}"), in_lease(moment, sent, member, epoch))
+            (format!("{member} in epoch {epoch}"), in_lease(input, sent, member, epoch))
         }
         (Actor::Controller { member, .. }, Authority::Recovery) => {
-            (format!("{member} for a quorum recovery"), in_recovery(moment, sent))
+            (format!("{member} for a quorum recovery"), in_recovery(input, sent))
         }
         (Actor::Controller { member, .. }, Authority::Operator) => {
             (member.to_string(), Err("which is not an operator".to_owned()))
         }
         (Actor::Operator(purpose), authority) => {
-            ("an operator".to_owned(), by_operator(moment, sent, *purpose, authority))
+            ("an operator".to_owned(), by_operator(input, sent, *purpose, authority))
         }
     };
     let (verb, address) = (sent.call.action.verb(), &sent.call.address);
     result.map_err(|why| format!("\"{verb}\" for {address} was sent by {sender}, {why}"))
 }
 
-fn in_lease(moment: &CheckInput<'_>, sent: &SentCall, member: &Address, epoch: Epoch) -> Result<(), String> {
+fn in_lease(input: &CheckInput<'_>, sent: &SentCall, member: &Address, epoch: Epoch) -> Result<(), String> {
     // I11 checks that the epoch is committed.
-    let Some(committed) = moment.history.epochs.get(&epoch) else { return Ok(()) };
+    let Some(committed) = input.history.epochs.get(&epoch) else { return Ok(()) };
     let state = &committed.state;
     if state.holder.as_ref().is_none_or(|holder| holder.member != *member) {
         return Err("with the lease of another controller".to_owned());
@@ -50,13 +50,13 @@ fn in_lease(moment: &CheckInput<'_>, sent: &SentCall, member: &Address, epoch: E
         return Err("in which the cluster is paused or being destroyed".to_owned());
     }
     if let Some((other, at_ms)) = committed.replaced {
-        let late_ms = moment.at_ms.saturating_sub(at_ms);
+        let late_ms = input.at_ms.saturating_sub(at_ms);
         return Err(format!("{late_ms} ms after another controller committed epoch {other}"));
     }
-    let Some(write) = moment.history.write(member, epoch) else {
+    let Some(write) = input.history.write(member, epoch) else {
         return Err("which it never wrote".to_owned());
     };
-    let policy = &moment.history.policy;
+    let policy = &input.history.policy;
     let lease_ms = policy.lease_ms - policy.lease_margin_ms;
     if sent.at_ms > write.started_ms + lease_ms + CLOCK_TOLERANCE_MS {
         return Err(format!(
@@ -79,75 +79,75 @@ const fn is_for_recovery(action: &Action) -> bool {
 }
 
 /// Checks that a condition holds, or ended so recently that the sender may not know it.
-fn check_span(moment: &CheckInput<'_>, span: Option<Span>) -> Result<u64, String> {
+fn check_span(input: &CheckInput<'_>, span: Option<Span>) -> Result<u64, String> {
     match span {
         None => Err("although there always was a quorum".to_owned()),
-        Some((_, Some(until_ms))) if moment.at_ms > until_ms + MAX_UNNOTICED_QUORUM_MS => {
-            Err(format!("{} s after the quorum returned", (moment.at_ms - until_ms) / 1000))
+        Some((_, Some(until_ms))) if input.at_ms > until_ms + MAX_UNNOTICED_QUORUM_MS => {
+            Err(format!("{} s after the quorum returned", (input.at_ms - until_ms) / 1000))
         }
         Some((since_ms, _)) => Ok(since_ms),
     }
 }
 
-fn in_recovery(moment: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
+fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
     if !is_for_recovery(&sent.call.action) {
         return Err("which may not send it".to_owned());
     }
-    let since_ms = check_span(moment, moment.history.no_quorum)?;
-    let needed_ms = moment.history.policy.recovery_after_ms;
-    if moment.at_ms + CLOCK_TOLERANCE_MS * 5 < since_ms + needed_ms {
-        let lost_ms = moment.at_ms - since_ms;
+    let since_ms = check_span(input, input.history.no_quorum)?;
+    let needed_ms = input.history.policy.recovery_after_ms;
+    if input.at_ms + CLOCK_TOLERANCE_MS * 5 < since_ms + needed_ms {
+        let lost_ms = input.at_ms - since_ms;
         return Err(format!("{lost_ms} ms after the loss of the quorum; {needed_ms} ms are required"));
     }
     Ok(())
 }
 
-fn by_operator(moment: &CheckInput<'_>, sent: &SentCall, purpose: Purpose, authority: Authority) -> Result<(), String> {
+fn by_operator(input: &CheckInput<'_>, sent: &SentCall, purpose: Purpose, authority: Authority) -> Result<(), String> {
     if authority != Authority::Operator {
         return Err("as a controller".to_owned());
     }
     match (purpose, &sent.call.action) {
-        (Purpose::Bootstrap, _) => match moment.history.formed_since {
-            Some(since_ms) if moment.at_ms > since_ms + MAX_UNNOTICED_FORMED_MS => {
-                Err(format!("{} s after the cluster was formed", (moment.at_ms - since_ms) / 1000))
+        (Purpose::Bootstrap, _) => match input.history.formed_since {
+            Some(since_ms) if input.at_ms > since_ms + MAX_UNNOTICED_FORMED_MS => {
+                Err(format!("{} s after the cluster was formed", (input.at_ms - since_ms) / 1000))
             }
             _ => Ok(()),
         },
-        (Purpose::Outage, Action::TerminateMachine { machine }) => in_outage(moment, &sent.call.address, machine),
+        (Purpose::Outage, Action::TerminateMachine { machine }) => in_outage(input, &sent.call.address, machine),
         // An operator sees whether managers answer, not only whether their machines run.
-        (_, action) if is_for_recovery(action) => check_span(moment, moment.history.no_answers).map(drop),
+        (_, action) if is_for_recovery(action) => check_span(input, input.history.no_answers).map(drop),
         _ => Err("which may not send it for a recovery".to_owned()),
     }
 }
 
 /// Checks that an operator may terminate the machine of the only manager.
-fn in_outage(moment: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
-    let group = moment.history.spec().and_then(|spec| spec.leader_group());
-    if group.is_none_or(|group| group.members.as_slice() != [address.clone()]) || moment.cloud.voters().len() > 1 {
+fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
+    let group = input.history.spec().and_then(|spec| spec.leader_group());
+    if group.is_none_or(|group| group.members.as_slice() != [address.clone()]) || input.cloud.voters().len() > 1 {
         return Err("although it is not the only manager".to_owned());
     }
-    if !moment.history.is_approved(&Approval::Outage(address.clone())) {
+    if !input.history.is_approved(&Approval::Outage(address.clone())) {
         return Err("although the outage was not approved".to_owned());
     }
-    let operation = moment.history.state.as_ref().and_then(|state| state.operations.get(address));
+    let operation = input.history.state.as_ref().and_then(|state| state.operations.get(address));
     if !operation.is_some_and(|operation| operation.pending_termination.contains(machine)) {
         return Err(format!("although {machine} is not pending termination"));
     }
     Ok(())
 }
 
-pub(super) fn i11(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i11(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let Authority::Lease(epoch) = sent.call.authority else { return Ok(()) };
-    let result = match moment.history.epochs.get(&epoch) {
-        Some(committed) => is_recorded(moment, sent, &committed.state),
+    let result = match input.history.epochs.get(&epoch) {
+        Some(committed) => is_recorded(input, sent, &committed.state),
         None => Err("is not committed".to_owned()),
     };
     let (verb, address) = (sent.call.action.verb(), &sent.call.address);
     result.map_err(|why| format!("\"{verb}\" for {address} was sent in epoch {epoch}, which {why}"))
 }
 
-fn is_recorded(moment: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -> Result<(), String> {
+fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -> Result<(), String> {
     let address = &sent.call.address;
     let operation = state.operations.get(address);
     let intent = state.intent(address);
@@ -157,12 +157,8 @@ fn is_recorded(moment: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -
             if generation != Some(request.generation) {
                 return Err(format!("has generation {generation:?}, not {}", request.generation));
             }
-            let hash = operation.and_then(|operation| operation.request.as_ref());
-            if hash.is_some_and(|hash| *hash != request.request) {
-                Err("has another request".to_owned())
-            } else {
-                Ok(())
-            }
+            let hash = operation.and_then(|operation| operation.request_hash.as_ref());
+            if hash.is_some_and(|hash| *hash != request.hash) { Err("has another request".to_owned()) } else { Ok(()) }
         }
         Action::CreateVolume { .. } | Action::RetireVolume { .. } | Action::ForceDetach { .. } if intent.is_none() => {
             Err("has no operation for it".to_owned())
@@ -176,7 +172,7 @@ fn is_recorded(moment: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -
             Err("does not have the reboot".to_owned())
         }
         Action::SetRole { node, role: NodeRole::Worker, .. } if operation.is_none() => {
-            let voters = moment.cloud.voters();
+            let voters = input.cloud.voters();
             let voter = voters.iter().find(|voter| voter.id == *node);
             let is_stale = voter
                 .is_none_or(|voter| voters.iter().any(|other| other.id != *node && other.address == voter.address));
@@ -186,15 +182,15 @@ fn is_recorded(moment: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) -
     }
 }
 
-pub(super) fn i12(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i12(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let Some((token, request)) = token_of(&sent.call.action) else { return Ok(()) };
-    if let Some(former) = moment.history.tokens.get(token).filter(|former| **former != request) {
+    if let Some(former) = input.history.tokens.get(token).filter(|former| **former != request) {
         return Err(format!("token {token} of {} has two requests: {former}, then {request}", sent.call.address));
     }
     // A recovery cannot commit a new generation.
     if let (Action::CreateMachine(made), Authority::Lease(_)) = (&sent.call.action, sent.call.authority)
-        && let Some(former) = moment.history.generations.get(&(made.address.clone(), made.generation))
+        && let Some(former) = input.history.generations.get(&(made.address.clone(), made.generation))
         && former != token
     {
         return Err(format!(
@@ -223,12 +219,12 @@ pub(crate) fn token_of(action: &Action) -> Option<(&Token, String)> {
     }
 }
 
-pub(super) fn i13(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i13(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
     let state = match sent.call.authority {
-        Authority::Lease(epoch) => moment.history.epochs.get(&epoch).map(|committed| &committed.state),
-        Authority::Recovery => moment.history.state.as_ref(),
+        Authority::Lease(epoch) => input.history.epochs.get(&epoch).map(|committed| &committed.state),
+        Authority::Recovery => input.history.state.as_ref(),
         Authority::Operator => None,
     };
     let Some(state) = state else { return Ok(()) };
@@ -242,7 +238,7 @@ pub(super) fn i13(moment: &CheckInput<'_>) -> Result<(), String> {
         return Err(format!("{address} is created from {revision}, which the cluster state does not name"));
     }
     // The number of slots in that revision does not matter.
-    let content = moment.history.specs.get(revision).and_then(|spec| match spec.members.get(address) {
+    let content = input.history.specs.get(revision).and_then(|spec| match spec.members.get(address) {
         Some(member) => Some(&member.content),
         None => spec.groups.get(address.group()).map(|group| &group.content),
     });

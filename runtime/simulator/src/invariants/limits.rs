@@ -19,33 +19,33 @@ const DRAIN_TOLERANCE_MS: u64 = 20_000;
 /// Maximum number of identical requests without an effect.
 const MAX_REPEATS: u32 = 3;
 
-pub(super) fn i15(moment: &CheckInput<'_>) -> Result<(), String> {
-    match moment.event {
+pub(super) fn i15(input: &CheckInput<'_>) -> Result<(), String> {
+    match input.event {
         Event::Sending(sent) => match &sent.call.action {
             // I4 checks members with an IP address.
-            Action::CreateMachine(request) if request.ip.is_none() => check_surplus(moment, request),
-            Action::TerminateMachine { machine } => check_drained(moment, &sent.call.address, machine),
+            Action::CreateMachine(request) if request.ip.is_none() => check_surplus(input, request),
+            Action::TerminateMachine { machine } => check_drained(input, &sent.call.address, machine),
             _ => Ok(()),
         },
-        Event::Committed { old, new } => check_budget(moment, old, new),
+        Event::Committed { old, new } => check_budget(input, old, new),
         _ => Ok(()),
     }
 }
 
-fn check_surplus(moment: &CheckInput<'_>, request: &MachineRequest) -> Result<(), String> {
+fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(), String> {
     let (address, token) = (&request.address, &request.token);
-    let Some(state) = moment.history.state.as_deref() else { return Ok(()) };
+    let Some(state) = input.history.state.as_deref() else { return Ok(()) };
     let revisions = state.revisions().filter(|it| **it == state.revision || !state.history.contains(it));
-    let groups = revisions.filter_map(|revision| moment.history.specs.get(revision)?.groups.get(address.group()));
+    let groups = revisions.filter_map(|revision| input.history.specs.get(revision)?.groups.get(address.group()));
     let wanted = groups.map(|group| group.count).max().unwrap_or(0);
     // Counting the group for each new machine would be quadratic.
-    if moment.cloud.live_machine_count() < wanted {
+    if input.cloud.live_machine_count() < wanted {
         return Ok(());
     }
     let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
-    let machines = moment.cloud.machines().filter(|machine| machine.ownership.address.group() == address.group());
+    let machines = input.cloud.machines().filter(|machine| machine.ownership.address.group() == address.group());
     let live = machines.filter(|machine| machine.ownership.token != *token && !is_gone(machine.state)).count();
-    let is_repeated = moment.cloud.machines_at(address).any(|machine| machine.ownership.token == *token);
+    let is_repeated = input.cloud.machines_at(address).any(|machine| machine.ownership.token == *token);
     if live >= wanted as usize && !is_repeated {
         return Err(format!("a machine is created for {address} although its group has {live} of {wanted}"));
     }
@@ -53,19 +53,19 @@ fn check_surplus(moment: &CheckInput<'_>, request: &MachineRequest) -> Result<()
 }
 
 /// Checks that a worker was drained before an update or its removal.
-fn check_drained(moment: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
-    let operation = moment.history.state.as_ref().and_then(|state| state.operations.get(address));
+fn check_drained(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
+    let operation = input.history.state.as_ref().and_then(|state| state.operations.get(address));
     if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove)) {
         return Ok(());
     }
-    let Some(node) = moment.cloud.node_on(machine) else { return Ok(()) };
+    let Some(node) = input.cloud.node_on(machine) else { return Ok(()) };
     // A worker that claims another identity may lose its tasks.
     if !node.healthy || node.impersonates || node.votes || node.tasks == 0 {
         return Ok(());
     }
-    let group = moment.history.spec().and_then(|spec| spec.groups.get(address.group()));
+    let group = input.history.spec().and_then(|spec| spec.groups.get(address.group()));
     let drain_ms = group.map_or(0, |group| group.drain_ms);
-    let drained_ms = moment.at_ms.saturating_sub(node.availability_ms);
+    let drained_ms = input.at_ms.saturating_sub(node.availability_ms);
     let tasks = node.tasks;
     if drained_ms + DRAIN_TOLERANCE_MS < drain_ms {
         return Err(format!(
@@ -79,9 +79,9 @@ fn check_drained(moment: &CheckInput<'_>, address: &Address, machine: &MachineId
 }
 
 /// Checks that an update does not make too many workers unavailable.
-fn check_budget(moment: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
-    let Some(spec) = moment.history.specs.get(&new.revision) else { return Ok(()) };
-    let down_since = &moment.history.worker_down_since;
+fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
+    let Some(spec) = input.history.specs.get(&new.revision) else { return Ok(()) };
+    let down_since = &input.history.worker_down_since;
     for group in spec.groups.values().filter(|group| group.role != Role::Manager) {
         let of_group = |address: &&Address| address.group() == group.name;
         let updates = new.operations.iter().filter(|(_, operation)| operation.kind == OperationKind::Update);
@@ -91,10 +91,10 @@ fn check_budget(moment: &CheckInput<'_>, old: Option<&ClusterState>, new: &Clust
             continue;
         }
         let is_ready = |address: &Address| {
-            let mut live = moment.cloud.live_machines_at(address);
-            live.any(|machine| moment.cloud.node_on(&machine.id).is_some_and(|node| node.healthy))
+            let mut live = input.cloud.live_machines_at(address);
+            live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy))
         };
-        let down = down_since.iter().filter(|(_, since)| moment.at_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
+        let down = down_since.iter().filter(|(_, since)| input.at_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
         let down = down.map(|(address, _)| address).filter(of_group);
         // An outdated worker is available.
         let down = down.filter(|it| !is_ready(it) && it.slot().is_none_or(|slot| slot <= group.count));
@@ -110,20 +110,20 @@ fn check_budget(moment: &CheckInput<'_>, old: Option<&ClusterState>, new: &Clust
     Ok(())
 }
 
-pub(super) fn i16(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i16(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
-    let creations = moment.history.creations.get(&request.address).into_iter().flatten();
+    let creations = input.history.creations.get(&request.address).into_iter().flatten();
     let failed = creations.filter(|creation| creation.failed && creation.generation != request.generation).count();
-    if sent.call.authority != Authority::Operator && failed >= moment.history.policy.max_failures as usize {
+    if sent.call.authority != Authority::Operator && failed >= input.history.policy.max_failures as usize {
         return Err(format!("{} is created again after {failed} failures in a row", request.address));
     }
     Ok(())
 }
 
-pub(super) fn i21(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Executed { sent, .. } = moment.event else { return Ok(()) };
-    match moment.history.repeats.get(&sent.call.address) {
+pub(super) fn i21(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Executed { sent, .. } = input.event else { return Ok(()) };
+    match input.history.repeats.get(&sent.call.address) {
         Some(repeat) if repeat.count > MAX_REPEATS => Err(format!(
             "\"{}\" succeeded for {} {} times without an effect",
             sent.call.action.verb(),

@@ -100,13 +100,13 @@ pub(crate) const I14: &str = "different plans for the same observation";
 pub(crate) const I21_END: &str = "a cluster that does not converge after the last fault";
 
 /// Returns all invariants that are broken now.
-pub(crate) fn check(moment: &CheckInput<'_>) -> Vec<InvariantViolation> {
-    let broken = INVARIANTS.iter().filter_map(|invariant| Some((invariant, (invariant.check)(moment).err()?)));
+pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
+    let broken = INVARIANTS.iter().filter_map(|invariant| Some((invariant, (invariant.check)(input).err()?)));
     broken
         .map(|(invariant, what)| InvariantViolation {
             invariant: invariant.name,
             never: invariant.never,
-            at_ms: moment.at_ms,
+            at_ms: input.at_ms,
             what,
         })
         .collect()

@@ -18,22 +18,22 @@ const LATE_MS: u64 = 10_000;
 const CLOCK_TOLERANCE_MS: u64 = 3_000;
 
 /// Returns a live machine of a member that gets a new one.
-fn rival<'a>(moment: &'a CheckInput<'_>, sent: &SentCall) -> Option<&'a SimMachine> {
+fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<&'a SimMachine> {
     let Action::CreateMachine(request) = &sent.call.action else { return None };
-    let operation = moment.history.state.as_deref().and_then(|state| state.operations.get(&request.address));
+    let operation = input.history.state.as_deref().and_then(|state| state.operations.get(&request.address));
     // The former machine of a slot may still be shutting down, because a slot has no IP address of its own.
     let is_leaving = |machine: &SimMachine| {
         machine.state == MachineState::ShuttingDown
             || operation.is_some_and(|operation| operation.pending_termination.contains(&machine.id))
     };
-    let mut live = moment.cloud.live_machines_at(&request.address);
+    let mut live = input.cloud.live_machines_at(&request.address);
     live.find(|machine| machine.ownership.token != request.token && (request.ip.is_some() || !is_leaving(machine)))
 }
 
 /// Returns the observation that a request is based on.
-fn view_of<'a>(moment: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a View {
+fn view_of<'a>(input: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a View {
     if let (Actor::Controller { member, .. }, Authority::Lease(epoch)) = (&sent.by, sent.call.authority)
-        && let Some(write) = moment.history.write(member, epoch)
+        && let Some(write) = input.history.write(member, epoch)
     {
         return &write.view;
     }
@@ -44,13 +44,13 @@ fn state_in(inventory: Option<&Inventory>, machine: &MachineId) -> Option<Machin
     inventory?.machines.iter().find(|found| found.id == *machine).map(|found| found.state)
 }
 
-pub(super) fn i10(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
-    let view = view_of(moment, sent);
+pub(super) fn i10(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let view = view_of(input, sent);
     let inventory = view.inventory.as_deref();
     if let (Action::CreateMachine(request), Some(inventory)) = (&sent.call.action, inventory)
         && sent.call.authority != Authority::Operator
-        && !moment.history.tokens.contains_key(&request.token)
+        && !input.history.tokens.contains_key(&request.token)
     {
         let address = &request.address;
         let mut listed = inventory.machines_of(address).peekable();
@@ -58,30 +58,30 @@ pub(super) fn i10(moment: &CheckInput<'_>) -> Result<(), String> {
         // An incomplete listing proves only what it shows: a terminated machine.
         if !inventory.complete
             && !listed.any(|machine| machine.state.is_terminal())
-            && moment.cloud.machines_at(address).next().is_some()
+            && input.cloud.machines_at(address).next().is_some()
         {
             return Err(format!("{address} is created again after an incomplete listing without a terminated machine"));
         }
         // Without strong consistency, two complete listings must lack the machine.
         if is_unlisted
             && !inventory.strong
-            && moment.history.created.contains(address)
+            && input.history.created.contains(address)
             && !view.seen_dead.contains(address)
         {
             let since_ms = view.absent_since.get(address).copied().unwrap_or(inventory.at.boot_ms);
             let absent_ms = inventory.at.boot_ms.saturating_sub(since_ms);
-            if absent_ms < moment.history.policy.absence_ms {
+            if absent_ms < input.history.policy.absence_ms {
                 return Err(format!("{address} is created again after listings lacked its machine for {absent_ms} ms"));
             }
         }
     }
     if let Action::CreateVolume { address, token, .. } = &sent.call.action
-        && moment.cloud.volumes_at(address).any(|volume| volume.ownership.token != *token)
+        && input.cloud.volumes_at(address).any(|volume| volume.ownership.token != *token)
     {
         return Err(format!("a second volume is created for {address}, because no listing showed the first one"));
     }
     let is_incomplete = view.listing_failed || inventory.is_some_and(|inventory| !inventory.complete);
-    match rival(moment, sent) {
+    match other_live_machine(input, sent) {
         Some(machine) if is_incomplete && state_in(inventory, &machine.id).is_none() => Err(format!(
             "{} is created again after an incomplete listing without {}, which is {:?}",
             sent.call.address, machine.id, machine.state
@@ -91,14 +91,14 @@ pub(super) fn i10(moment: &CheckInput<'_>) -> Result<(), String> {
 }
 
 /// Checks that no second machine is created for a member although the listing showed the first one. Part of I4.
-pub(super) fn second_machine(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
-    let Some(machine) = rival(moment, sent) else { return Ok(()) };
-    match state_in(view_of(moment, sent).inventory.as_deref(), &machine.id) {
+pub(super) fn second_machine(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let Some(machine) = other_live_machine(input, sent) else { return Ok(()) };
+    match state_in(view_of(input, sent).inventory.as_deref(), &machine.id) {
         // I22 checks unknown states.
         Some(MachineState::Unknown) => Ok(()),
         // The new machine of a quorum recovery may not be listed yet. Its IP address prevents a second one.
-        None if !moment.history.generations.values().any(|token| *token == machine.ownership.token) => Ok(()),
+        None if !input.history.generations.values().any(|token| *token == machine.ownership.token) => Ok(()),
         _ => Err(format!(
             "a machine is created for {}, which has {} ({:?})",
             sent.call.address, machine.id, machine.state
@@ -106,10 +106,10 @@ pub(super) fn second_machine(moment: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i17(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let Action::RemoveNode { node } = &sent.call.action else { return Ok(()) };
-    let Some(found) = moment.cloud.node(node) else { return Ok(()) };
+    let Some(found) = input.cloud.node(node) else { return Ok(()) };
     if found.votes {
         return Err(format!("{node} of {} is removed while it still votes", found.address));
     }
@@ -117,8 +117,8 @@ pub(super) fn i17(moment: &CheckInput<'_>) -> Result<(), String> {
     if found.impersonates {
         return Ok(());
     }
-    let mut live = moment.cloud.live_machines_at(&found.address);
-    match live.find(|machine| moment.cloud.node_on(&machine.id).is_none_or(|own| own.id == *node)) {
+    let mut live = input.cloud.live_machines_at(&found.address);
+    match live.find(|machine| input.cloud.node_on(&machine.id).is_none_or(|own| own.id == *node)) {
         Some(machine) => {
             Err(format!("{node} is removed while {}, which is {:?}, may return as it", machine.id, machine.state))
         }
@@ -126,21 +126,21 @@ pub(super) fn i17(moment: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i19(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Executed { sent, outcome: Outcome::Done, late_ms, was_ready } = moment.event else { return Ok(()) };
+pub(super) fn i19(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Executed { sent, outcome: Outcome::Done, late_ms, was_ready } = input.event else { return Ok(()) };
     if late_ms < LATE_MS {
         return Ok(());
     }
     let address = &sent.call.address;
-    let operation = moment.history.state.as_deref().and_then(|state| state.operations.get(address));
+    let operation = input.history.state.as_deref().and_then(|state| state.operations.get(address));
     let harm = match &sent.call.action {
         Action::CreateMachine(_) => {
-            let live = moment.cloud.live_machines_at(address);
+            let live = input.cloud.live_machines_at(address);
             let count = live.filter(|machine| machine.state != MachineState::ShuttingDown).count();
             (count > 1).then(|| format!("{address} has {count} machines"))
         }
         Action::CreateVolume { .. } => {
-            let count = moment.cloud.volumes_at(address).count();
+            let count = input.cloud.volumes_at(address).count();
             (count > 1).then(|| format!("{address} has {count} volumes"))
         }
         Action::TerminateMachine { machine } if was_ready => operation
@@ -155,11 +155,11 @@ pub(super) fn i19(moment: &CheckInput<'_>) -> Result<(), String> {
     harm.map_or(Ok(()), |harm| Err(format!("\"{verb}\" arrived {} s late: {harm}", late_ms / 1000)))
 }
 
-pub(super) fn i22(moment: &CheckInput<'_>) -> Result<(), String> {
-    match moment.event {
+pub(super) fn i22(input: &CheckInput<'_>) -> Result<(), String> {
+    match input.event {
         Event::Sending(sent) => {
-            let Some(machine) = rival(moment, sent) else { return Ok(()) };
-            match state_in(view_of(moment, sent).inventory.as_deref(), &machine.id) {
+            let Some(machine) = other_live_machine(input, sent) else { return Ok(()) };
+            match state_in(view_of(input, sent).inventory.as_deref(), &machine.id) {
                 Some(MachineState::Unknown) => {
                     Err(format!("{} is created again while the state of {} is unknown", sent.call.address, machine.id))
                 }
@@ -168,20 +168,20 @@ pub(super) fn i22(moment: &CheckInput<'_>) -> Result<(), String> {
         }
         Event::Committed { old, new } => {
             let Some(holder) = &new.holder else { return Ok(()) };
-            let Some(write) = moment.history.write(&holder.member, new.epoch) else { return Ok(()) };
-            let leads = moment.history.leader.as_ref() == Some(&holder.member);
+            let Some(write) = input.history.write(&holder.member, new.epoch) else { return Ok(()) };
+            let leads = input.history.leader.as_ref() == Some(&holder.member);
             let mut operations = new.operations.iter();
             operations.try_for_each(|(address, operation)| {
                 let former = old.and_then(|old| old.operations.get(address));
                 let decision = Decision { address, operation, former, write, leads };
                 decision.check_machine_state()?;
                 // Only a repair depends on the health, and only of members that the revision still has.
-                let spec = moment.history.specs.get(&new.revision);
+                let spec = input.history.specs.get(&new.revision);
                 let is_removed = spec.is_some_and(|spec| spec.content_of(address).is_none());
                 if operation.kind != OperationKind::Repair || is_removed {
                     return Ok(());
                 }
-                decision.check_health(moment, old, new)
+                decision.check_health(input, old, new)
             })
         }
         _ => Ok(()),
@@ -218,12 +218,12 @@ impl Decision<'_> {
     /// Checks that a running machine is rebooted or terminated only if its node is known to be down.
     fn check_health(
         &self,
-        moment: &CheckInput<'_>,
+        input: &CheckInput<'_>,
         old: Option<&ClusterState>,
         new: &ClusterState,
     ) -> Result<(), String> {
         let Self { address, operation, write, .. } = self;
-        let history = moment.history;
+        let history = input.history;
         let inventory = write.view.inventory.as_deref();
         let is_rebooted = operation.rebooted && !self.former.is_some_and(|former| former.rebooted);
         let terminated = self.terminated().next();

@@ -5,10 +5,10 @@ use kit_model::{Action, Approval, Authority, MachineId};
 use super::{CheckInput, is_unmanaged, observations};
 use crate::history::Event;
 
-pub(super) fn i3(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return reported(moment, "I3") };
+pub(super) fn i3(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return reported(input, "I3") };
     let Action::ForceDetach { volume, machine } = &sent.call.action else { return Ok(()) };
-    match moment.cloud.machine(machine).filter(|holder| !holder.state.is_terminal()) {
+    match input.cloud.machine(machine).filter(|holder| !holder.state.is_terminal()) {
         Some(holder) => Err(format!(
             "{volume} is detached by force from {machine} of {}, which is {:?}",
             holder.ownership.address, holder.state
@@ -18,23 +18,23 @@ pub(super) fn i3(moment: &CheckInput<'_>) -> Result<(), String> {
 }
 
 /// Returns what the simulated cloud itself reported about this invariant.
-pub(super) fn reported(moment: &CheckInput<'_>, invariant: &str) -> Result<(), String> {
-    if matches!(moment.event, Event::Committed { .. } | Event::Sending(_)) {
+pub(super) fn reported(input: &CheckInput<'_>, invariant: &str) -> Result<(), String> {
+    if matches!(input.event, Event::Committed { .. } | Event::Sending(_)) {
         return Ok(());
     }
-    let mut violations = moment.cloud.violations().iter();
+    let mut violations = input.cloud.violations().iter();
     violations.find(|violation| violation.invariant == invariant).map_or(Ok(()), |found| Err(found.what.clone()))
 }
 
-pub(super) fn i4(moment: &CheckInput<'_>) -> Result<(), String> {
-    let sent = match moment.event {
-        Event::Sending(_) => return observations::second_machine(moment),
+pub(super) fn i4(input: &CheckInput<'_>) -> Result<(), String> {
+    let sent = match input.event {
+        Event::Sending(_) => return observations::second_machine(input),
         Event::Executed { sent, .. } => sent,
         _ => return Ok(()),
     };
     let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
     let is_rival = |generation| request.ip.is_some() || generation == request.generation;
-    let live = moment.cloud.live_machines_at(&request.address).filter(|machine| is_rival(machine.ownership.generation));
+    let live = input.cloud.live_machines_at(&request.address).filter(|machine| is_rival(machine.ownership.generation));
     let live: Vec<&str> = live.map(|machine| machine.id.as_str()).collect();
     if live.len() > 1 {
         Err(format!("{} has {} live machines: {}", request.address, live.len(), live.join(", ")))
@@ -43,8 +43,8 @@ pub(super) fn i4(moment: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i5(moment: &CheckInput<'_>) -> Result<(), String> {
-    match moment.event {
+pub(super) fn i5(input: &CheckInput<'_>) -> Result<(), String> {
+    match input.event {
         Event::Sending(sent) => match &sent.call.action {
             Action::TerminateMachine { machine } | Action::RebootMachine { machine } if is_unmanaged(machine) => {
                 Err(format!("\"{}\" for {machine}, an unmanaged resource", sent.call.action.verb()))
@@ -55,9 +55,9 @@ pub(super) fn i5(moment: &CheckInput<'_>) -> Result<(), String> {
             let Action::CreateMachine(request) = &sent.call.action else { return Ok(()) };
             // The sender did not know the members of a later revision.
             let Authority::Lease(epoch) = sent.call.authority else { return Ok(()) };
-            let state = moment.history.epochs.get(&epoch).map(|committed| &committed.state);
-            let Some(spec) = state.and_then(|state| moment.history.specs.get(&state.revision)) else { return Ok(()) };
-            let mut live = moment.cloud.live_machines_at(&request.address);
+            let state = input.history.epochs.get(&epoch).map(|committed| &committed.state);
+            let Some(spec) = state.and_then(|state| input.history.specs.get(&state.revision)) else { return Ok(()) };
+            let mut live = input.cloud.live_machines_at(&request.address);
             let Some(machine) = live.find(|machine| machine.ownership.token == request.token) else { return Ok(()) };
             let owner = spec.members.values().find(|member| member.ip.is_some() && member.ip == machine.ip);
             match owner.filter(|owner| owner.address != request.address) {
@@ -71,56 +71,56 @@ pub(super) fn i5(moment: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i6(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i6(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let Action::RetireVolume { volume } = &sent.call.action else { return Ok(()) };
-    let Some(found) = moment.cloud.volume(volume) else { return Ok(()) };
+    let Some(found) = input.cloud.volume(volume) else { return Ok(()) };
     let owner = &found.ownership.address;
     let is_approval = |approval: &Approval| matches!(approval, Approval::ReplaceVolume(address) | Approval::Restore { address, .. } if address == owner);
-    let members = moment.history.state.as_ref().and_then(|state| state.services.get(owner.group()));
+    let members = input.history.state.as_ref().and_then(|state| state.services.get(owner.group()));
     let member = members.zip(owner.within_group()).and_then(|(members, id)| members.get(id));
     let has_left = member.is_some_and(|member| found.ownership.generation < member.since);
-    if !has_left && !moment.history.state.iter().flat_map(|state| &state.approvals).any(is_approval) {
+    if !has_left && !input.history.state.iter().flat_map(|state| &state.approvals).any(is_approval) {
         return Err(format!("{volume} of {owner} is retired without approval"));
     }
     // The approval is for a lost volume.
-    let machine = moment.cloud.holder_of(found);
-    let node = machine.and_then(|machine| moment.cloud.node_on(&machine));
+    let machine = input.cloud.holder_of(found);
+    let node = machine.and_then(|machine| input.cloud.node_on(&machine));
     if node.is_some_and(|node| node.votes && node.healthy) {
         return Err(format!("{volume} of {owner} is retired, but a voter runs on it"));
     }
     Ok(())
 }
 
-pub(super) fn i7(moment: &CheckInput<'_>) -> Result<(), String> {
-    reported(moment, "I7")
+pub(super) fn i7(input: &CheckInput<'_>) -> Result<(), String> {
+    reported(input, "I7")
 }
 
-pub(super) fn i18(moment: &CheckInput<'_>) -> Result<(), String> {
-    if let Event::Sending(sent) = moment.event
+pub(super) fn i18(input: &CheckInput<'_>) -> Result<(), String> {
+    if let Event::Sending(sent) = input.event
         && let Action::AttachVolume { volume, machine } = &sent.call.action
-        && let Some(owner) = moment.cloud.volume(volume).map(|volume| &volume.ownership.address)
-        && let Some(holder) = moment.member_of(machine).filter(|holder| *holder != owner)
+        && let Some(owner) = input.cloud.volume(volume).map(|volume| &volume.ownership.address)
+        && let Some(holder) = input.member_of(machine).filter(|holder| *holder != owner)
     {
         return Err(format!("{volume} of {owner} is attached to {machine} of {holder}"));
     }
-    reported(moment, "I18")
+    reported(input, "I18")
 }
 
-pub(super) fn i9(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i9(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let action = &sent.call.action;
     let error = |id: &str| Err(format!("\"{}\" for {id}, which does not have this cluster's tags", action.verb()));
     if let Action::AttachVolume { volume, .. }
     | Action::ForceDetach { volume, .. }
     | Action::MarkFormed { volume }
     | Action::RetireVolume { volume } = action
-        && moment.cloud.volume(volume).is_some_and(|found| found.ownership.uid != *moment.uid)
+        && input.cloud.volume(volume).is_some_and(|found| found.ownership.uid != *input.uid)
     {
         return error(volume.as_str());
     }
     let is_foreign = |id: &MachineId| {
-        is_unmanaged(id) || moment.cloud.machine(id).is_some_and(|machine| machine.ownership.uid != *moment.uid)
+        is_unmanaged(id) || input.cloud.machine(id).is_some_and(|machine| machine.ownership.uid != *input.uid)
     };
     match action {
         Action::StartMachine { machine }

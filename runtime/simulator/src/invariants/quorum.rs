@@ -15,18 +15,18 @@ const MAX_UNNOTICED_MS: u64 = 60_000;
 const CLOCK_TOLERANCE_MS: u64 = 2_000;
 
 /// Returns the manager that Kit is about to disrupt, and how.
-pub(crate) fn disruption(moment: &CheckInput<'_>) -> Option<(Address, &'static str)> {
-    match moment.event {
-        Event::Sending(sent) => disrupted(moment, sent),
+pub(crate) fn disruption(input: &CheckInput<'_>) -> Option<(Address, &'static str)> {
+    match input.event {
+        Event::Sending(sent) => disrupted(input, sent),
         Event::TransferringLeadership { member, .. } => Some((member.clone(), "stopped")),
         _ => None,
     }
 }
 
-fn disrupted(moment: &CheckInput<'_>, sent: &SentCall) -> Option<(Address, &'static str)> {
-    let voters = moment.cloud.voters();
+fn disrupted(input: &CheckInput<'_>, sent: &SentCall) -> Option<(Address, &'static str)> {
+    let voters = input.cloud.voters();
     let of_machine = |machine: &MachineId, what| {
-        let found = moment.cloud.machine(machine)?;
+        let found = input.cloud.machine(machine)?;
         let votes = voters.iter().any(|voter| voter.machine.as_ref() == Some(machine));
         (!found.state.is_terminal() && votes).then(|| (found.ownership.address.clone(), what))
     };
@@ -44,10 +44,10 @@ fn disrupted(moment: &CheckInput<'_>, sent: &SentCall) -> Option<(Address, &'sta
 }
 
 /// True if a voter joined at the address of another one so recently that the leader may not know it.
-fn has_just_joined(moment: &CheckInput<'_>, voter: &SimNode, voters: &[SimNode]) -> bool {
-    let since = |voter: &SimNode| moment.history.voter_since.get(&voter.id).copied().unwrap_or(moment.at_ms);
+fn has_just_joined(input: &CheckInput<'_>, voter: &SimNode, voters: &[SimNode]) -> bool {
+    let since = |voter: &SimNode| input.history.voter_since.get(&voter.id).copied().unwrap_or(input.at_ms);
     let since_ms = since(voter);
-    moment.at_ms.saturating_sub(since_ms) < MAX_UNNOTICED_MS
+    input.at_ms.saturating_sub(since_ms) < MAX_UNNOTICED_MS
         && voters.iter().any(|other| other.address == voter.address && since(other) < since_ms)
 }
 
@@ -55,19 +55,19 @@ const fn majority(entries: usize) -> usize {
     entries / 2 + 1
 }
 
-pub(super) fn i1(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Some((address, what)) = disruption(moment) else { return Ok(()) };
-    let voters = moment.cloud.voters();
+pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
+    let Some((address, what)) = disruption(input) else { return Ok(()) };
+    let voters = input.cloud.voters();
     let answers = |voter: &&SimNode| {
-        let down_since = moment.history.voter_down_since.get(&voter.id);
-        voter.healthy || down_since.is_none_or(|since| moment.at_ms.saturating_sub(*since) < MAX_UNNOTICED_MS)
+        let down_since = input.history.voter_down_since.get(&voter.id);
+        voter.healthy || down_since.is_none_or(|since| input.at_ms.saturating_sub(*since) < MAX_UNNOTICED_MS)
     };
     let others = voters.iter().filter(|voter| voter.address != address);
     let left: BTreeSet<&Address> = others.filter(answers).map(|voter| &voter.address).collect();
-    let known = voters.iter().filter(|voter| !has_just_joined(moment, voter, &voters)).count();
+    let known = voters.iter().filter(|voter| !has_just_joined(input, voter, &voters)).count();
     let demoted = usize::from(what == "demoted");
     // An operator may approve the outage of the only manager, but never the loss of a quorum.
-    if voters.len() <= 1 && moment.history.is_approved(&Approval::Outage(address.clone())) {
+    if voters.len() <= 1 && input.history.is_approved(&Approval::Outage(address.clone())) {
         return Ok(());
     }
     let needed = majority(known.saturating_sub(demoted));
@@ -79,12 +79,12 @@ pub(super) fn i1(moment: &CheckInput<'_>) -> Result<(), String> {
         ));
     }
     // The observation that the decision is based on.
-    let (member, view) = match moment.event {
+    let (member, view) = match input.event {
         Event::TransferringLeadership { member, view } => (member, view),
         Event::Sending(SentCall { by: Actor::Controller { member, .. }, call, .. }) => {
             // I8 checks that the write exists.
             let Authority::Lease(epoch) = call.authority else { return Ok(()) };
-            let Some(write) = moment.history.write(member, epoch) else { return Ok(()) };
+            let Some(write) = input.history.write(member, epoch) else { return Ok(()) };
             (member, &write.view)
         }
         _ => return Ok(()),
@@ -103,14 +103,14 @@ pub(super) fn i1(moment: &CheckInput<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i2(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Some((address, what)) = disruption(moment) else { return Ok(()) };
-    let history = moment.history;
+pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
+    let Some((address, what)) = disruption(input) else { return Ok(()) };
+    let history = input.history;
     // The disruption of a manager that is down stops nothing. It waits only for another one that is being repaired.
-    let is_down = moment.cloud.voters().iter().all(|voter| voter.address != address || !voter.healthy);
+    let is_down = input.cloud.voters().iter().all(|voter| voter.address != address || !voter.healthy);
     let operations = || history.state.iter().flat_map(|state| &state.operations);
     let has_operation = |other: &Address| operations().any(|(address, _)| address == other);
-    let is_repaired = |other: &Address| has_operation(other) && moment.cloud.live_machines_at(other).next().is_some();
+    let is_repaired = |other: &Address| has_operation(other) && input.cloud.live_machines_at(other).next().is_some();
     let must_wait = |other: &Address| !is_down || is_repaired(other);
     let leader = history.spec().and_then(|spec| spec.leader.as_deref());
     let is_other = |other: &Address| *other != address && leader == Some(other.group()) && must_wait(other);
@@ -120,7 +120,7 @@ pub(super) fn i2(moment: &CheckInput<'_>) -> Result<(), String> {
         }
         // After its termination, the disruption below counts until the member is healthy and stable again.
         let is_pending = |operation: &Operation| {
-            let mut live = moment.cloud.live_machines_at(other);
+            let mut live = input.cloud.live_machines_at(other);
             live.any(|machine| operation.pending_termination.contains(&machine.id))
         };
         if operation.rebooted || is_pending(operation) {
@@ -138,10 +138,10 @@ pub(super) fn i2(moment: &CheckInput<'_>) -> Result<(), String> {
             None if must_wait(other) => {
                 return Err(format!("{address} is {what} while {other}, {} before, is not healthy", disruption.what));
             }
-            Some(ended_ms) if !is_down && moment.at_ms + CLOCK_TOLERANCE_MS < ended_ms + history.policy.stable_ms => {
+            Some(ended_ms) if !is_down && input.at_ms + CLOCK_TOLERANCE_MS < ended_ms + history.policy.stable_ms => {
                 return Err(format!(
                     "{address} is {what} {} s after {other}, {} before, was healthy again",
-                    (moment.at_ms - ended_ms) / 1000,
+                    (input.at_ms - ended_ms) / 1000,
                     disruption.what
                 ));
             }
@@ -151,8 +151,8 @@ pub(super) fn i2(moment: &CheckInput<'_>) -> Result<(), String> {
     Ok(())
 }
 
-pub(super) fn i20(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = moment.event else { return Ok(()) };
+pub(super) fn i20(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
     let Actor::Controller { member, machine: own } = &sent.by else { return Ok(()) };
     match &sent.call.action {
         Action::TerminateMachine { machine }
@@ -166,9 +166,9 @@ pub(super) fn i20(moment: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i23(moment: &CheckInput<'_>) -> Result<(), String> {
-    let Some(leader) = moment.history.spec().and_then(|spec| spec.leader.as_deref()) else { return Ok(()) };
-    match moment.cloud.voters().iter().find(|voter| voter.address.group() != leader) {
+pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
+    let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else { return Ok(()) };
+    match input.cloud.voters().iter().find(|voter| voter.address.group() != leader) {
         Some(worker) => Err(format!("{} of {} votes", worker.id, worker.address)),
         None => Ok(()),
     }

@@ -10,7 +10,7 @@ use super::controller::PendingFault;
 use super::operator::{Change, ResumeOptions};
 use super::{Simulation, Task};
 use crate::fault::{Fault, FaultKind, Target};
-use crate::run::Who;
+use crate::run::TimelineActor;
 
 /// Usual time until a supervisor restarts kitc, in milliseconds.
 const RESTART_MS: u64 = 1_500;
@@ -41,18 +41,18 @@ impl Simulation {
             }
         };
         let Some(target) = target else {
-            return self.log(Who::Fault, "missed", None, || format!("{fault}: no such member runs"));
+            return self.log(TimelineActor::Fault, "missed", None, || format!("{fault}: no such member runs"));
         };
         let before = self.identity(&target);
         self.tracker.note_fault(index, &target, self.at_ms, before);
         if self.keeps_majority(fault.kind, &target) {
             self.start_member_fault(&fault, &target);
         } else {
-            self.log(Who::Fault, "spared", None, || {
+            self.log(TimelineActor::Fault, "spared", None, || {
                 format!("{target} keeps its state, because too few others have theirs")
             });
         }
-        self.log(Who::Fault, fault.kind.info().name, Some(&target), || {
+        self.log(TimelineActor::Fault, fault.kind.info().name, Some(&target), || {
             let leads = if leader.as_ref() == Some(&target) { " (the leader)" } else { "" };
             format!("{target}{leads}: {}", fault.kind.info().about)
         });
@@ -83,7 +83,7 @@ impl Simulation {
         if !self.operator.changes.is_empty() {
             self.check_as_operator(0);
         }
-        self.log(Who::Fault, fault.kind.info().name, None, || fault.kind.info().about.to_owned());
+        self.log(TimelineActor::Fault, fault.kind.info().name, None, || fault.kind.info().about.to_owned());
     }
 
     fn start_member_fault(&mut self, fault: &Fault, target: &Address) {
@@ -163,7 +163,7 @@ impl Simulation {
     /// Injects a fault into the cloud. Nothing happens if its target is missing or in the wrong state.
     fn inject(&mut self, fault: &CloudFault) {
         if let Err(error) = self.cloud.inject(fault, self.at_ms) {
-            self.timeline.add(self.at_ms, Who::Fault, "spared", Level::Debug, None, || error.to_string());
+            self.timeline.add(self.at_ms, TimelineActor::Fault, "spared", Level::Debug, None, || error.to_string());
         }
         self.touch();
     }
@@ -210,7 +210,9 @@ impl Simulation {
             // Fails while the member's machine uses the address.
             if self.cloud.inject(&CloudFault::UnmanagedResource(ip), self.at_ms).is_ok() {
                 self.unmanaged_ips.remove(&ip);
-                self.log(Who::Fault, "unmanaged-resource", None, || format!("an unmanaged resource uses {ip}"));
+                self.log(TimelineActor::Fault, "unmanaged-resource", None, || {
+                    format!("an unmanaged resource uses {ip}")
+                });
             }
         }
     }
@@ -243,7 +245,7 @@ impl Simulation {
             (FaultKind::UnmanagedResource, Some(target)) => {
                 if let Some(ip) = self.ip_of(&target) {
                     self.unmanaged_ips.remove(&ip);
-                    self.inject(&CloudFault::RemoveStranger(ip));
+                    self.inject(&CloudFault::RemoveUnmanaged(ip));
                 }
             }
             (FaultKind::FailDocker, Some(target)) => {
@@ -253,7 +255,7 @@ impl Simulation {
             (FaultKind::Throttle | FaultKind::Lag | FaultKind::Freeze, _) => {}
             _ => return,
         }
-        self.log(Who::Fault, "over", target.as_ref(), || format!("end of {}", kind.info().name));
+        self.log(TimelineActor::Fault, "over", target.as_ref(), || format!("end of {}", kind.info().name));
     }
 
     /// Freezes a controller.
@@ -261,7 +263,9 @@ impl Simulation {
         let Some(controller) = self.controllers.get_mut(member) else { return };
         controller.frozen_until_ms = controller.frozen_until_ms.max(self.at_ms + for_ms);
         if !when.is_empty() {
-            self.log(Who::Fault, "freeze", Some(member), || format!("kitc is frozen {when} for {} s", for_ms / 1000));
+            self.log(TimelineActor::Fault, "freeze", Some(member), || {
+                format!("kitc is frozen {when} for {} s", for_ms / 1000)
+            });
         }
     }
 
@@ -274,7 +278,7 @@ impl Simulation {
         controller.running = None;
         controller.frozen_until_ms = 0;
         if !when.is_empty() {
-            self.log(Who::Fault, "crash", Some(member), || format!("kitc is killed {when}"));
+            self.log(TimelineActor::Fault, "crash", Some(member), || format!("kitc is killed {when}"));
         }
         let start_ms = self.at_ms + self.random.latency(RESTART_MS);
         self.schedule(start_ms, Task::StartController { member: member.clone(), process });

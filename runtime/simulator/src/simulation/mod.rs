@@ -21,7 +21,7 @@ use crate::fault::{Fault, Origin, Shape};
 use crate::history::{self, History, SentCall};
 use crate::invariants::{self, CheckInput, InvariantViolation};
 use crate::random::{Random, Stream};
-use crate::run::{CONVERGENCE_BOUND_MS, Timeline, Who};
+use crate::run::{CONVERGENCE_BOUND_MS, Timeline, TimelineActor};
 use controller::{Controller, StateVolume};
 use operator::Operator;
 use tracker::Tracker;
@@ -254,10 +254,10 @@ impl Simulation {
     /// Records that the cluster is ready for the first time.
     pub(crate) fn note_ready(&mut self) {
         self.ready_ms = Some(self.at_ms);
-        self.log(Who::Swarm, "ready", None, || "the cluster is ready".to_owned());
+        self.log(TimelineActor::Swarm, "ready", None, || "the cluster is ready".to_owned());
     }
 
-    fn log(&mut self, who: Who, kind: &str, address: Option<&Address>, what: impl FnOnce() -> String) {
+    fn log(&mut self, who: TimelineActor, kind: &str, address: Option<&Address>, what: impl FnOnce() -> String) {
         self.timeline.add(self.at_ms, who, kind, Level::Info, address, what);
     }
 
@@ -372,13 +372,13 @@ impl Simulation {
     }
 
     /// State for the invariants after an event.
-    const fn moment<'a>(&'a self, event: history::Event<'a>) -> CheckInput<'a> {
+    const fn check_input<'a>(&'a self, event: history::Event<'a>) -> CheckInput<'a> {
         CheckInput { at_ms: self.at_ms, event, cloud: &self.cloud, uid: &self.uid, history: &self.history }
     }
 
     fn check_invariants(&mut self, event: history::Event<'_>) {
         if self.violation.is_none() {
-            for violation in invariants::check(&self.moment(event)) {
+            for violation in invariants::check(&self.check_input(event)) {
                 self.report_violation(violation.invariant, violation.never, violation.what);
             }
         }
@@ -386,7 +386,7 @@ impl Simulation {
 
     fn report_violation(&mut self, invariant: &'static str, never: &'static str, what: String) {
         let violation = InvariantViolation { invariant, never, at_ms: self.at_ms, what };
-        let who = Who::Invariant(invariant);
+        let who = TimelineActor::Invariant(invariant);
         self.timeline.add(self.at_ms, who, "broken", Level::Error, None, || violation.to_string());
         if self.violation.is_none() {
             self.violation = Some(violation);

@@ -15,7 +15,7 @@ use kit_sim::Sender;
 use super::{Simulation, Task};
 use crate::cluster::ClusterChanges;
 use crate::history::{Actor, Purpose, SentCall, View};
-use crate::run::Who;
+use crate::run::TimelineActor;
 
 /// Interval of the checks while the cluster is created, in milliseconds.
 const BOOTSTRAP_EVERY_MS: u64 = 2_000;
@@ -138,12 +138,12 @@ impl Simulation {
         let cluster = self.cluster.spec().cluster.clone();
         if self.cloud.cluster_claim(&cluster).is_none() {
             self.uid = self.cloud.claim_cluster(&cluster, self.uid.clone(), self.at_ms).uid;
-            self.log(Who::Operator, "anchor", None, || format!("claims the cluster name {cluster}"));
+            self.log(TimelineActor::Operator, "claim", None, || format!("claims the cluster name {cluster}"));
         }
         let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else { return };
         if inventory.complete && kit_planner::is_formed(&inventory) {
             self.operator.is_formed = true;
-            return self.log(Who::Operator, "formed", None, || "the Swarm leader continues".to_owned());
+            return self.log(TimelineActor::Operator, "formed", None, || "the Swarm leader continues".to_owned());
         }
         if self.operator.requests_in_flight == 0 {
             let now = self.operator_now();
@@ -166,7 +166,9 @@ impl Simulation {
             }
             arrive_ms += self.random.latency(CALL_MS);
             self.operator.calls += 1;
-            self.log(Who::Operator, "step", Some(&step.address), || format!("{}: {}", step.action.verb(), step.why));
+            self.log(TimelineActor::Operator, "step", Some(&step.address), || {
+                format!("{}: {}", step.action.verb(), step.why)
+            });
             let call = Call {
                 id: CallId(self.operator.calls),
                 address: step.address,
@@ -191,7 +193,9 @@ impl Simulation {
         self.operator.retries.answered(call, &outcome, now, &self.policy);
         if let Outcome::Refused(error) = outcome {
             let verb = call.action.verb();
-            self.log(Who::Operator, "refused", Some(&call.address), || format!("{verb} was refused: {error}"));
+            self.log(TimelineActor::Operator, "refused", Some(&call.address), || {
+                format!("{verb} was refused: {error}")
+            });
         }
     }
 
@@ -222,7 +226,7 @@ impl Simulation {
                 Change::Resume(_) => self.history.creations.clear(),
                 _ => {}
             }
-            self.log(Who::Operator, "commit", None, || what);
+            self.log(TimelineActor::Operator, "commit", None, || what);
         }
         self.track_commits();
     }
@@ -371,7 +375,7 @@ impl Simulation {
         let needed = if is_any_running { CHECKS_BEFORE_RECOVERING } else { CHECKS_BEFORE_ACTING };
         if self.operator.leaderless >= needed && !self.operator.is_recovering {
             self.operator.is_recovering = true;
-            self.log(Who::Operator, "recover", None, || {
+            self.log(TimelineActor::Operator, "recover", None, || {
                 "runs `kitc recover`, because the Swarm has no leader".to_owned()
             });
         }

@@ -15,7 +15,7 @@ use super::{Part, Simulation, Task};
 use crate::cluster::SimulatedCluster;
 use crate::history::{self, Actor, Creation, SentCall, Write};
 use crate::invariants::{disruption, token_of};
-use crate::run::Who;
+use crate::run::TimelineActor;
 
 /// Maximum number of requests at the same time, as in the production driver.
 const MAX_IN_FLIGHT: usize = 10;
@@ -89,7 +89,7 @@ impl Simulation {
             // Simulated clusters have fixed counts.
             Effect::RunHook { .. } => {}
             Effect::Report(report) => {
-                let who = Who::Controller(member.clone());
+                let who = TimelineActor::Controller(member.clone());
                 let address = report.address.as_ref();
                 self.timeline.add(self.at_ms, who, &report.kind, report.level, address, || report.message.clone());
             }
@@ -292,7 +292,7 @@ impl Simulation {
     /// Checks and records a request that is being sent.
     pub(super) fn note_sent(&mut self, sent: &SentCall) {
         self.check_invariants(history::Event::Sending(sent));
-        if let Some((address, what)) = disruption(&self.moment(history::Event::Sending(sent))) {
+        if let Some((address, what)) = disruption(&self.check_input(history::Event::Sending(sent))) {
             self.note_disruption(&address, what);
         }
         let action = &sent.call.action;

@@ -15,7 +15,7 @@ use super::controller::{Clocks, Controller, Running};
 use super::{Simulation, Task};
 use crate::fault::Fault;
 use crate::history::{self, Disruption, Repeat, Span};
-use crate::run::{Recovery, Run, Totals, Who};
+use crate::run::{Recovery, Run, TimelineActor, Totals};
 
 /// Usual time from the boot of a machine until kitc starts, in milliseconds.
 const START_MS: u64 = 800;
@@ -242,7 +242,7 @@ impl Simulation {
         if leader == self.tracker.leader {
             return;
         }
-        self.log(Who::Swarm, "leader", leader.as_ref(), || match &leader {
+        self.log(TimelineActor::Swarm, "leader", leader.as_ref(), || match &leader {
             Some(leader) => format!("{leader} is the leader"),
             None => "the Swarm has no leader".to_owned(),
         });
@@ -283,7 +283,9 @@ impl Simulation {
                 member.healthy_ms = Some(self.at_ms);
                 member.after = self.identity(address);
                 let seconds = (self.at_ms - member.faulted_ms) / 1000;
-                self.log(Who::Swarm, "whole", Some(address), || format!("{address} recovered in {seconds} s"));
+                self.log(TimelineActor::Swarm, "recovered", Some(address), || {
+                    format!("{address} recovered in {seconds} s")
+                });
             }
         }
         self.tracker.faulted = faulted;

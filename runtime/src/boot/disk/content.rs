@@ -40,19 +40,19 @@ pub(super) async fn observe(device: &Path) -> Result<Content, String> {
     let kinds = [value("TYPE"), value("PTTYPE"), value("USAGE")];
     let signed = kinds.into_iter().find(|kind| !kind.is_empty());
     let signed = signed.map(|kind| FoundDisk::Signed { kind, label: value("LABEL"), uuid: value("UUID") });
-    let told = signed.or_else(|| (!probed.trim().is_empty()).then_some(FoundDisk::Written));
+    let probe_result = signed.or_else(|| (!probed.trim().is_empty()).then_some(FoundDisk::Written));
     // A defective disk may block its reader in the kernel, so it is read in another thread.
     let path = device.to_owned();
-    let read = tokio::task::spawn_blocking(move || read(&path, told));
+    let read = tokio::task::spawn_blocking(move || read(&path, probe_result));
     let read = timeout(TIME_LIMIT, read).await.map_err(|_| "it cannot be read: the disk does not answer".to_owned())?;
     read.map_err(|error| error.to_string())?.map_err(|error| format!("it cannot be read: {error}"))
 }
 
 /// Reads the disk. `told` is the result of `blkid`.
-fn read(device: &PathBuf, told: Option<FoundDisk>) -> io::Result<Content> {
+fn read(device: &PathBuf, probe_result: Option<FoundDisk>) -> io::Result<Content> {
     let mut file = File::open(device)?;
     let bytes = file.seek(SeekFrom::End(0))?;
-    let (found, copy) = match told {
+    let (found, copy) = match probe_result {
         Some(found) => (found, None),
         None if is_blank(&mut file, bytes)? => (FoundDisk::Blank, None),
         None => match superblock::copy_in(&file, bytes)? {
@@ -78,8 +78,8 @@ async fn probe(device: &str) -> Result<String, String> {
         // The disk is not blank.
         Some(CONTRADICTION) => Ok("USAGE=signatures that contradict each other".to_owned()),
         _ => {
-            let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            Err(format!("`blkid` failed ({}): {said}", output.status))
+            let printed = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            Err(format!("`blkid` failed ({}): {printed}", output.status))
         }
     }
 }

@@ -53,7 +53,7 @@ pub(super) struct AttachedDisk {
 
 impl AttachedDisk {
     /// Returns the device with its serial number or ID, for messages.
-    pub(super) fn shown(&self) -> String {
+    pub(super) fn display_name(&self) -> String {
         let device = self.device.display();
         match (&self.serial, self.ids.first()) {
             (Some(serial), _) => format!("{device} (serial {serial})"),
@@ -97,15 +97,15 @@ impl UnresponsiveDisks {
 
     /// Returns the device numbers of the disks whose file system has this UUID. Reads all disks at the same time.
     async fn matching(&mut self, disks: Vec<AttachedDisk>, uuid: &str) -> BTreeSet<u64> {
-        let mut asked = JoinSet::new();
+        let mut unresponsive = JoinSet::new();
         for disk in disks.into_iter().filter(|disk| !self.silent.contains_key(&disk.number)) {
-            asked.spawn(async move {
+            unresponsive.spawn(async move {
                 let found = superblock::uuid_of(&disk.device, superblock::READ_TIMEOUT).await;
                 (disk, found)
             });
         }
         let mut matching = BTreeSet::new();
-        while let Some(answered) = asked.join_next().await {
+        while let Some(answered) = unresponsive.join_next().await {
             let Ok((disk, found)) = answered else { continue };
             match found {
                 Ok(found) if found.as_deref() == Some(uuid) => drop(matching.insert(disk.number)),
@@ -122,14 +122,14 @@ pub(super) async fn find(
     shown: &DevicePaths,
     wanted: &BootDisk,
     uuid: &str,
-    asked: &mut UnresponsiveDisks,
+    unresponsive: &mut UnresponsiveDisks,
 ) -> SearchResult {
     let disks = disks(shown, wanted);
     let all =
         |which: &dyn Fn(&AttachedDisk) -> bool| disks.iter().filter(|disk| which(disk)).cloned().collect::<Vec<_>>();
     let by_serial = all(&|disk| disk.is(&wanted.serial));
     // A disk that matches by serial number does not need the UUID. The others may be copies of it.
-    let matching = asked.matching(all(&|disk| !disk.is(&wanted.serial)), uuid).await;
+    let matching = unresponsive.matching(all(&|disk| !disk.is(&wanted.serial)), uuid).await;
     let matches_uuid = |disk: &AttachedDisk| matching.contains(&disk.number);
     let (by, mut found) = match by_serial.is_empty() {
         false => ("its serial", by_serial),
@@ -169,9 +169,9 @@ fn disks(shown: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
         seen.ids.extend(id);
     };
     for name in names {
-        let said = ["serial", "device/serial"].map(|file| fs::read_to_string(shown.block.join(&name).join(file)));
-        let mut said = said.into_iter().flatten().map(|serial| serial.trim().to_owned());
-        add(shown.dev.join(&name), said.find(|serial| !serial.is_empty()), None);
+        let serials = ["serial", "device/serial"].map(|file| fs::read_to_string(shown.block.join(&name).join(file)));
+        let mut serials = serials.into_iter().flatten().map(|serial| serial.trim().to_owned());
+        add(shown.dev.join(&name), serials.find(|serial| !serial.is_empty()), None);
     }
     for id in names_in(&shown.by_id) {
         // Partitions have the name of their disk with a numeric suffix.

@@ -125,7 +125,7 @@ async fn lost_superblock_is_restored_by_the_suggested_command() {
     let other = Boot { member: "managers.m2", ..told(true) };
     machine.refuses(&other, &[&disk], wrong, "does not belong to this member").await;
     let error = machine.refuses(&told(true), &[&disk], wrong, "e2fsck -b").await;
-    let help = said(&error);
+    let help = printed(&error);
     let command = help.split('`').find(|part| part.starts_with("e2fsck ")).unwrap();
     // `-y` answers the questions of e2fsck.
     let status = Command::new("sh").args(["-c", &command.replacen("e2fsck", "e2fsck -y", 1)]).output().unwrap().status;
@@ -216,7 +216,7 @@ async fn boot_waits_for_a_late_disk() {
     let no = codes::NO_VOLUME;
     machine.refuses(&told(true), &[&disk, &other], no, "disk vol1 is not attached after 0 s").await;
     let error = machine.refuses(&told(true), &[&disk], no, "not attached").await;
-    assert!(said(&error).contains("nvme0n1 (serial vol10)"), "{error:?}");
+    assert!(printed(&error).contains("nvme0n1 (serial vol10)"), "{error:?}");
     // The kernel adds the device first. Then udev creates its links, with their directory.
     fs::remove_dir_all(machine.path("dev/disk")).unwrap();
     let late = async {
@@ -340,19 +340,19 @@ async fn killed_test_leaves_no_loop_device() {
         fs::write(std::env::var_os(CHILD_PROCESS).unwrap(), &disk.device).unwrap();
         sleep(Duration::from_secs(3600)).await;
     }
-    let said = tempfile::NamedTempFile::new().unwrap();
+    let printed = tempfile::NamedTempFile::new().unwrap();
     let test = name_of("killed_test_leaves_no_loop_device");
     let mut child = Command::new("unshare")
         .args(["--mount", "--propagation", "private", "--fork", "--kill-child", "--"])
         .arg(std::env::current_exe().unwrap())
         .args(["--exact", &test])
-        .env(CHILD_PROCESS, said.path())
+        .env(CHILD_PROCESS, printed.path())
         .stdout(std::process::Stdio::null())
         .stderr(std::process::Stdio::null())
         .spawn()
         .unwrap();
     let device = loop {
-        let device = fs::read_to_string(said.path()).unwrap();
+        let device = fs::read_to_string(printed.path()).unwrap();
         if !device.is_empty() {
             break device;
         }

@@ -13,7 +13,7 @@ pub(super) const TIME_LIMIT: Duration = Duration::from_secs(1800);
 /// Result of a check.
 pub(super) enum Check {
     /// The file system is intact, possibly after an automatic repair.
-    Whole,
+    Intact,
     /// It is damaged, and a person must decide how to repair it.
     Damaged(String),
 }
@@ -28,30 +28,30 @@ pub(in crate::boot) async fn wait_for_mkfs() {
 
 pub(super) async fn make(device: &str, label: &str, uuid: &str) -> Result<(), String> {
     let _making = MAKING.lock().await;
-    let (code, said) = run("mkfs.ext4", &["-q", "-L", label, "-U", uuid, device]).await?;
-    if code == Some(0) { Ok(()) } else { Err(failed("mkfs.ext4", code, &said)) }
+    let (code, printed) = run("mkfs.ext4", &["-q", "-L", label, "-U", uuid, device]).await?;
+    if code == Some(0) { Ok(()) } else { Err(failed("mkfs.ext4", code, &printed)) }
 }
 
 /// Checks the file system on a device, and repairs what can be repaired automatically.
 pub(super) async fn check(device: &str) -> Result<Check, String> {
     // Bits: 1 and 2 after repairs, 4 for remaining errors, 8 and higher if the check failed.
-    let (code, said) = run("e2fsck", &["-p", device]).await?;
+    let (code, printed) = run("e2fsck", &["-p", device]).await?;
     match code {
-        Some(0..4) => Ok(Check::Whole),
-        Some(4..8) => Ok(Check::Damaged(first_line(&said))),
-        code => Err(failed("e2fsck", code, &said)),
+        Some(0..4) => Ok(Check::Intact),
+        Some(4..8) => Ok(Check::Damaged(first_line(&printed))),
+        code => Err(failed("e2fsck", code, &printed)),
     }
 }
 
 pub(super) async fn mount(device: &str, place: &str) -> Result<(), String> {
-    let (code, said) = run("mount", &["-t", "ext4", device, place]).await?;
-    if code == Some(0) { Ok(()) } else { Err(failed("mount", code, &said)) }
+    let (code, printed) = run("mount", &["-t", "ext4", device, place]).await?;
+    if code == Some(0) { Ok(()) } else { Err(failed("mount", code, &printed)) }
 }
 
 /// Grows a mounted file system to the size of its device. Returns true if it was smaller.
 pub(super) async fn grow(device: &str) -> Result<bool, String> {
-    let (code, said) = run("resize2fs", &[device]).await?;
-    if code == Some(0) { Ok(!said.contains("Nothing to do")) } else { Err(failed("resize2fs", code, &said)) }
+    let (code, printed) = run("resize2fs", &[device]).await?;
+    if code == Some(0) { Ok(!printed.contains("Nothing to do")) } else { Err(failed("resize2fs", code, &printed)) }
 }
 
 async fn run(program: &str, arguments: &[&str]) -> Result<(Option<i32>, String), String> {
@@ -61,15 +61,15 @@ async fn run(program: &str, arguments: &[&str]) -> Result<(Option<i32>, String),
     command.process_group(0);
     let output = timeout(TIME_LIMIT, command.output()).await.map_err(|_| format!("`{program}` timed out"))?;
     let output = output.map_err(|error| format!("cannot run `{program}`: {error}"))?;
-    let said = format!("{}{}", String::from_utf8_lossy(&output.stderr), String::from_utf8_lossy(&output.stdout));
-    Ok((output.status.code(), said))
+    let printed = format!("{}{}", String::from_utf8_lossy(&output.stderr), String::from_utf8_lossy(&output.stdout));
+    Ok((output.status.code(), printed))
 }
 
-fn first_line(said: &str) -> String {
-    said.lines().find(|line| !line.trim().is_empty()).unwrap_or("no output").trim().to_owned()
+fn first_line(printed: &str) -> String {
+    printed.lines().find(|line| !line.trim().is_empty()).unwrap_or("no output").trim().to_owned()
 }
 
-fn failed(program: &str, code: Option<i32>, said: &str) -> String {
+fn failed(program: &str, code: Option<i32>, printed: &str) -> String {
     let code = code.map_or_else(|| "a signal".to_owned(), |code| format!("exit status {code}"));
-    format!("`{program}` failed ({code}): {}", first_line(said))
+    format!("`{program}` failed ({code}): {}", first_line(printed))
 }

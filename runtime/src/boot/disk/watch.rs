@@ -29,10 +29,10 @@ impl Watch {
     /// Watches the directories that exist. Must be called before each search, so that no change is missed.
     pub(super) fn begin(&self) {
         let Some(events) = &self.events else { return };
-        let news = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB | WatchFlags::ONLYDIR;
+        let flags = WatchFlags::CREATE | WatchFlags::MOVED_TO | WatchFlags::ATTRIB | WatchFlags::ONLYDIR;
         for path in &self.paths {
             // A missing directory is created in a watched one.
-            let _ = inotify::add_watch(events, path, news);
+            let _ = inotify::add_watch(events, path, flags);
         }
     }
 
@@ -45,8 +45,8 @@ impl Watch {
         };
         if let Ok(Ok(())) = timeout(time_limit, events.readable()).await {
             // Only the fact that there was an event matters.
-            let mut said = [0; 4096];
-            while events.try_read(&mut said).is_ok_and(|bytes| bytes > 0) {}
+            let mut buffer = [0; 4096];
+            while events.try_read(&mut buffer).is_ok_and(|bytes| bytes > 0) {}
         }
     }
 }

@@ -21,7 +21,7 @@ pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<[u8; KEY_
 }
 
 /// Stores a key. Returns false if there is another one.
-pub(crate) async fn keep(engine: &Engine, name: &str, key: &[u8; KEY_BYTES]) -> Result<bool, StoreError> {
+pub(crate) async fn store(engine: &Engine, name: &str, key: &[u8; KEY_BYTES]) -> Result<bool, StoreError> {
     let spec =
         ConfigSpec { name: Some(name.to_owned()), labels: None, data: Some(STANDARD.encode(key)), templating: None };
     match super::create(engine, spec).await {

@@ -19,7 +19,7 @@ use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
 pub const MAX_REVISION_BYTES: usize = 16 << 20;
 
 /// Minimum number of revisions that are kept: the current one and nine for a rollback.
-pub const KEPT_REVISIONS: usize = 10;
+pub const RETAINED_REVISIONS: usize = 10;
 
 /// A config with its ID and version.
 #[derive(Debug, Clone)]
@@ -80,7 +80,7 @@ pub(crate) async fn inspect_within(
     engine: &Engine,
     name: &str,
 ) -> Result<Option<StoredConfig>, StoreError> {
-    match engine.ask(time_limit, async |docker| docker.inspect_config(name).await).await {
+    match engine.send_request(time_limit, async |docker| docker.inspect_config(name).await).await {
         Ok(config) => StoredConfig::of(config).map(Some),
         Err(error) if error.is_missing(name) => Ok(None),
         Err(error) => Err(unavailable(&error)),
@@ -91,7 +91,7 @@ pub(crate) async fn inspect_within(
 pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<StoredConfig>, StoreError> {
     let filters = HashMap::from([("name".to_owned(), vec![prefix.to_owned()])]);
     let options = Some(ListConfigsOptions { filters: Some(filters) });
-    let found = engine.ask(CALL_TIMEOUT, async |docker| docker.list_configs(options).await).await;
+    let found = engine.send_request(CALL_TIMEOUT, async |docker| docker.list_configs(options).await).await;
     let found = found.map_err(|error| unavailable(&error))?;
     let kept = found.into_iter().map(StoredConfig::of).collect::<Result<Vec<_>, _>>()?;
     Ok(kept.into_iter().filter(|config| config.name.starts_with(prefix)).collect())
@@ -99,14 +99,14 @@ pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<Store
 
 /// Creates a config and returns its ID.
 pub(crate) async fn create(engine: &Engine, spec: ConfigSpec) -> Result<String, EngineError> {
-    Ok(engine.ask(CALL_TIMEOUT, async |docker| docker.create_config(spec).await).await?.id)
+    Ok(engine.send_request(CALL_TIMEOUT, async |docker| docker.create_config(spec).await).await?.id)
 }
 
 /// Replaces the labels of a config, if it still has the version that was read.
 pub(crate) async fn relabel(engine: &Engine, kept: &StoredConfig, labels: HashMap<String, String>) -> Written {
     let Ok(version) = i64::try_from(kept.version) else { return Written::Stale };
     let (spec, options) = (kept.with(labels), UpdateConfigOptions { version });
-    match engine.ask(CALL_TIMEOUT, async |docker| docker.update_config(&kept.id, spec, options).await).await {
+    match engine.send_request(CALL_TIMEOUT, async |docker| docker.update_config(&kept.id, spec, options).await).await {
         Ok(()) => Written::Done,
         Err(error) if error.is_out_of_sequence() || error.is_missing(&kept.id) => Written::Stale,
         Err(error) => Written::Unknown(error.to_string()),
@@ -115,7 +115,7 @@ pub(crate) async fn relabel(engine: &Engine, kept: &StoredConfig, labels: HashMa
 
 /// Deletes a config by its ID, so that a new one with the same name stays. A missing one is no error.
 pub(crate) async fn remove(engine: &Engine, id: &str) -> Result<(), EngineError> {
-    match engine.ask(CALL_TIMEOUT, async |docker| docker.delete_config(id).await).await {
+    match engine.send_request(CALL_TIMEOUT, async |docker| docker.delete_config(id).await).await {
         Err(error) if !error.is_missing(id) => Err(error),
         _ => Ok(()),
     }

@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 use kit_model::{RevisionId, StoreError};
 
 use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_termination, parts_of, revision_in};
-use super::{KEPT_REVISIONS, StoredConfig, Written, all_named, cluster_state, relabel, remove, unavailable};
+use super::{RETAINED_REVISIONS, StoredConfig, Written, all_named, cluster_state, relabel, remove, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
 
 /// Minimum age of a revision before it is deleted. A commit stores its revision before the cluster state that refers to it.
 const PRUNE_AFTER_MS: u64 = 3_600_000;
 
-/// Deletes revisions beyond the newest [`KEPT_REVISIONS`] that the cluster state does not use. `put` was just stored.
+/// Deletes revisions beyond the newest [`RETAINED_REVISIONS`] that the cluster state does not use. `put` was just stored.
 pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_ms: u64) -> Result<(), StoreError> {
     let Some(cluster_state) = cluster_state::read(engine, names).await? else { return Ok(()) };
     let named: BTreeSet<&RevisionId> = cluster_state.value.revisions().chain([put]).collect();
@@ -54,7 +54,7 @@ fn surplus<'a>(
         .collect();
     spare.sort_unstable_by_key(|config| (put_ms(config), config.id.clone()));
     let condemned = spare.iter().filter(|config| is_pending_termination(config)).count();
-    let surplus = (spare.len() - condemned).saturating_sub(KEPT_REVISIONS.saturating_sub(named.len()));
+    let surplus = (spare.len() - condemned).saturating_sub(RETAINED_REVISIONS.saturating_sub(named.len()));
     let mut living = 0;
     spare.retain(|config| {
         let goes = is_pending_termination(config) || living < surplus;

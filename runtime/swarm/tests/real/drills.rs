@@ -41,9 +41,9 @@ impl Claims {
             watchers.spawn(async move {
                 loop {
                     let asked = Instant::now();
-                    let said = manager.observe().await;
+                    let claim = manager.observe().await;
                     assert!(asked.elapsed() < MAX_CALL, "a query took {:?}", asked.elapsed());
-                    seen.lock().unwrap().push((begun.elapsed(), index, said));
+                    seen.lock().unwrap().push((begun.elapsed(), index, claim));
                     sleep(Duration::from_millis(250)).await;
                 }
             });
@@ -58,13 +58,13 @@ impl Claims {
     /// Returns the last report of a manager since `since`.
     fn last(&self, index: usize, since: Duration) -> Option<Leadership> {
         let seen = self.seen.lock().unwrap();
-        seen.iter().rev().find(|(at, who, _)| *who == index && *at >= since).map(|(_, _, said)| said.clone())
+        seen.iter().rev().find(|(at, who, _)| *who == index && *at >= since).map(|(_, _, claim)| claim.clone())
     }
 
     /// Returns the time at which a manager last reported that it leads.
     fn last_claim(&self, index: usize) -> Option<Duration> {
         let seen = self.seen.lock().unwrap();
-        seen.iter().rev().find(|(_, who, said)| *who == index && *said == Leadership::Leader).map(|(at, _, _)| *at)
+        seen.iter().rev().find(|(_, who, claim)| *who == index && *claim == Leadership::Leader).map(|(at, _, _)| *at)
     }
 
     /// Waits until one of `others` reports that it leads, and returns it.
@@ -82,7 +82,7 @@ impl Claims {
     /// Waits until a manager stops reporting that it leads, and returns the time of its last such report.
     async fn let_go(&self, index: usize, since: Duration) -> Duration {
         while self.at() < since + MAX_STALE_CLAIM + MAX_CALL {
-            if self.last(index, since).is_some_and(|said| said != Leadership::Leader) {
+            if self.last(index, since).is_some_and(|claim| claim != Leadership::Leader) {
                 return self.last_claim(index).unwrap_or_default();
             }
             sleep(Duration::from_millis(100)).await;
@@ -91,18 +91,18 @@ impl Claims {
     }
 
     /// Prints all changes, and returns the periods in which two managers reported that they lead.
-    fn told(self, drill: &str) -> Vec<(Duration, Duration)> {
+    fn changes(self, drill: &str) -> Vec<(Duration, Duration)> {
         drop(self.watchers);
         let seen = self.seen.lock().unwrap();
         let mut text = format!("{drill}:");
         let mut last: Vec<Option<Leadership>> = vec![None; self.names.len()];
         let (mut overlaps, mut since) = (Vec::new(), None);
-        for (at, index, said) in seen.iter() {
-            if last[*index].as_ref() != Some(said) {
-                let _ = write!(text, "\n  {:6.1} s  {}  {said:?}", at.as_secs_f64(), self.names[*index]);
-                last[*index] = Some(said.clone());
+        for (at, index, claim) in seen.iter() {
+            if last[*index].as_ref() != Some(claim) {
+                let _ = write!(text, "\n  {:6.1} s  {}  {claim:?}", at.as_secs_f64(), self.names[*index]);
+                last[*index] = Some(claim.clone());
             }
-            let claims = last.iter().filter(|said| **said == Some(Leadership::Leader)).count();
+            let claims = last.iter().filter(|claim| **claim == Some(Leadership::Leader)).count();
             match (claims > 1, since) {
                 (true, None) => since = Some(*at),
                 (false, Some(begun)) => {
@@ -174,11 +174,11 @@ async fn loses_its_lead(
     let mark = marked(&base.value, "by the old leader");
     let others = others(old);
     let writes = async {
-        let mut told = Vec::new();
+        let mut changes = Vec::new();
         loop {
             let result = write(stale, base.version, &mark).await;
             assert!(!matches!(result, CommitResult::Committed(_)), "the old leader committed: {result:?}");
-            told.push(result);
+            changes.push(result);
             sleep(Duration::from_secs(1)).await;
         }
     };
@@ -220,7 +220,7 @@ async fn isolated_leader_commits_nothing() {
     assert!(claimed.saturating_sub(since) < MAX_STALE_CLAIM);
     lab.mend().await;
     shows(&manager, &committed).await;
-    claims.told("a leader cut off");
+    claims.changes("a leader cut off");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -248,7 +248,7 @@ async fn resumed_leader_commits_nothing() {
     let claimed = claims.let_go(old, before).await;
     say(&format!("  resumed, it reported that it leads for {:.1} s", claimed.saturating_sub(before).as_secs_f64()));
     assert!(claimed.saturating_sub(before) < MAX_STALE_CLAIM);
-    claims.told("a leader frozen");
+    claims.changes("a leader frozen");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -264,7 +264,7 @@ async fn killed_leader_is_replaced() {
     assert!(matches!(manager.observe().await, Leadership::Unknown(_)), "no answer is unknown");
     assert!(matches!(manager.cluster_state().await, Err(StoreError::Unavailable(_))), "the store is unavailable");
     loses_its_lead(&lab, &claims, old, since, &base).await;
-    assert!(claims.told("a leader killed").is_empty(), "a killed leader reports nothing");
+    assert!(claims.changes("a leader killed").is_empty(), "a killed leader reports nothing");
 }
 
 /// A write that timed out may be committed once the managers are connected again. It opened no lease, and the next read

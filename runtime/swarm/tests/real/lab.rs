@@ -50,7 +50,7 @@ struct Machines {
 pub(crate) struct Lab {
     /// Present until drop.
     machines: Option<Machines>,
-    hurt: AtomicBool,
+    is_faulted: AtomicBool,
     _place: OwnedSemaphorePermit,
 }
 
@@ -78,7 +78,7 @@ pub(crate) async fn swarm() -> Option<Lab> {
         Some(machines) if machines.are_whole().await => machines,
         _ => Machines::make().await,
     };
-    Some(Lab { machines: Some(machines), hurt: AtomicBool::new(false), _place: place })
+    Some(Lab { machines: Some(machines), is_faulted: AtomicBool::new(false), _place: place })
 }
 
 /// Returns the index of the leader.
@@ -163,7 +163,7 @@ impl Drop for Machines {
 impl Drop for Lab {
     fn drop(&mut self) {
         let machines = self.machines.take().expect("they were made");
-        if !self.hurt.load(Ordering::SeqCst) && !std::thread::panicking() {
+        if !self.is_faulted.load(Ordering::SeqCst) && !std::thread::panicking() {
             WHOLE.lock().expect("nothing panics with it").push(machines);
         }
     }
@@ -175,7 +175,7 @@ impl Lab {
     }
 
     fn docker(&self, arguments: &[&str]) -> String {
-        self.hurt.store(true, Ordering::SeqCst);
+        self.is_faulted.store(true, Ordering::SeqCst);
         let output =
             Command::new("docker").args(["-H", &self.machines().engine]).args(arguments).output().expect("docker runs");
         assert!(output.status.success(), "docker {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));

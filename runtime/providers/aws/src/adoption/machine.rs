@@ -24,7 +24,7 @@ pub(super) struct AdoptionTarget<'s> {
 
 impl<'s> AdoptionInput<'s> {
     /// Returns the member or slot `address`. None if the file has none.
-    pub(super) fn place(&self, address: &'s Address) -> Option<AdoptionTarget<'s>> {
+    pub(super) fn find_target(&self, address: &'s Address) -> Option<AdoptionTarget<'s>> {
         let group = self.spec.group_of(address)?;
         let (role, content) = (group.role, self.spec.content_of(address)?);
         if let Some(member) = self.spec.members.get(address) {
@@ -139,7 +139,7 @@ impl<'s> AdoptionInput<'s> {
         let subnet = match declared(self.spec, described, place.ip) {
             None => None,
             Some(Declared::Existing(id)) => Some(id.to_owned()),
-            Some(Declared::Created(subnet)) => self.id_that_is_meant(Some(&Value::Ref(subnet.address.to_string())))?,
+            Some(Declared::Created(subnet)) => self.referenced_id(Some(&Value::Ref(subnet.address.to_string())))?,
         };
         let kind = instance.instance_type().map(|kind| kind.as_str());
         let is_other = matches!(described.get("or_types"), Some(Value::List(others))
@@ -154,11 +154,11 @@ impl<'s> AdoptionInput<'s> {
         ];
         for (what, has, wants) in differs {
             if let Some(wants) = wants.filter(|wants| has != Some(*wants)) {
-                let said = |value: &str| format!("{what} {value}").trim_start().to_owned();
-                return Err(otherwise(id, &said(has.unwrap_or("none")), address, &said(wants)));
+                let with_name = |value: &str| format!("{what} {value}").trim_start().to_owned();
+                return Err(otherwise(id, &with_name(has.unwrap_or("none")), address, &with_name(wants)));
             }
         }
-        let Some(group) = self.id_that_is_meant(of_network(described, "security_group"))? else { return Ok(()) };
+        let Some(group) = self.referenced_id(of_network(described, "security_group"))? else { return Ok(()) };
         if instance.security_groups().iter().any(|of| of.group_id() == Some(group.as_str())) {
             return Ok(());
         }
@@ -168,7 +168,7 @@ impl<'s> AdoptionInput<'s> {
     }
 
     /// Returns the ID in a field of a network, or that of the resource to which it refers.
-    fn id_that_is_meant(&self, value: Option<&Value>) -> Result<Option<String>, ProviderError> {
+    fn referenced_id(&self, value: Option<&Value>) -> Result<Option<String>, ProviderError> {
         match value {
             Some(Value::String(id)) => Ok(Some(id.clone())),
             Some(Value::Ref(of)) => {

@@ -19,7 +19,7 @@ fn first(world: &World) -> [IpAddr; 2] {
 /// Creates a machine with the given IP or any free one, and returns its IP.
 async fn made(world: &World, address: &str, ip: Option<IpAddr>) -> IpAddr {
     let mut request = world.request(address, 1, ip);
-    request.pinned = Arc::new(first(world).into());
+    request.reserved_ips = Arc::new(first(world).into());
     assert_eq!(world.call(Action::CreateMachine(Arc::new(request))).await, Outcome::Done, "{address}");
     until(world, "running", |seen| in_state(seen, address, MachineState::Running)).await.ip.expect("an address")
 }
@@ -55,8 +55,8 @@ async fn kit_chooses_ips_in_adopted_subnet() {
     assert!(!first(&world).contains(&made(&world, "a.1", None).await));
     assert!(sent("CreateSubnetCidrReservation").is_empty(), "an adopted subnet is not changed");
     let launches = sent("RunInstances");
-    let said = |name: &str| launches.iter().map(|call| call["params"][name].to_string()).collect::<Vec<_>>();
-    let tokens = said("ClientToken");
+    let parameter = |name: &str| launches.iter().map(|call| call["params"][name].to_string()).collect::<Vec<_>>();
+    let tokens = parameter("ClientToken");
     assert_eq!(tokens.len(), 2, "the first address was in use: {launches:?}");
     assert_ne!(tokens[0], tokens[1]);
 }

@@ -147,10 +147,10 @@ async fn spot_instance_options() {
     request.machine = Arc::new(machine);
     assert_eq!(world.call(Action::CreateMachine(Arc::new(request))).await, Outcome::Done);
     let launch = changes().into_iter().find(|call| call["action"] == "RunInstances").expect("launched");
-    let said = |name: &str| launch["params"][name].as_str().map(str::to_owned);
-    assert_eq!(said("InstanceMarketOptions.MarketType").as_deref(), Some("spot"));
-    assert_eq!(said("InstanceMarketOptions.SpotOptions.SpotInstanceType").as_deref(), Some("one-time"));
-    assert_eq!(said("InstanceInitiatedShutdownBehavior").as_deref(), Some("terminate"));
+    let parameter = |name: &str| launch["params"][name].as_str().map(str::to_owned);
+    assert_eq!(parameter("InstanceMarketOptions.MarketType").as_deref(), Some("spot"));
+    assert_eq!(parameter("InstanceMarketOptions.SpotOptions.SpotInstanceType").as_deref(), Some("one-time"));
+    assert_eq!(parameter("InstanceInitiatedShutdownBehavior").as_deref(), Some("terminate"));
     running(&world, "a.2", 1).await;
     let seen = world.list().await;
     assert!(seen.ending.is_empty());

@@ -171,14 +171,14 @@ async fn creating_calls_have_tags_and_token() {
             assert!(params.contains_key("ClientToken"), "{action} has no token");
         }
         if action == "RunInstances" {
-            let says = |key: &str, value: &str| params.get(key).and_then(|said| said.as_str()) == Some(value);
+            let says = |key: &str, value: &str| params.get(key).and_then(|parameter| parameter.as_str()) == Some(value);
             assert!(says("MetadataOptions.HttpTokens", "required"), "{params:?}");
             assert!(says("MetadataOptions.HttpPutResponseHopLimit", "1"), "{params:?}");
             let ip = world.ip(1).to_string();
             assert!(says("NetworkInterface.1.PrivateIpAddress", &ip), "{params:?}");
         }
         if action == "CreateVolume" {
-            assert_eq!(params.get("Encrypted").and_then(|said| said.as_str()), Some("true"), "{params:?}");
+            assert_eq!(params.get("Encrypted").and_then(|parameter| parameter.as_str()), Some("true"), "{params:?}");
         }
     }
     drop(turn);

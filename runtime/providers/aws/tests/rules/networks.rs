@@ -85,13 +85,13 @@ print(vpc, lan, ec2.create_security_group(GroupName='company', Description='comp
     let request = kit_model::MachineRequest { machine: Arc::new(machine), ..world.request("w.1", 1, None) };
     assert_eq!(world.call(Action::CreateMachine(Arc::new(request))).await, Outcome::Done);
     let launch = changes().into_iter().find(|call| call["action"] == "RunInstances").expect("launched");
-    let said = |name: &str| launch["params"][name].as_str().map(str::to_owned);
-    assert_eq!(said("NetworkInterface.1.SubnetId"), Some(lan));
-    assert_eq!(said("NetworkInterface.1.SecurityGroupId.1"), Some(group));
-    assert_eq!(said("NetworkInterface.1.AssociatePublicIpAddress").as_deref(), Some("false"));
-    assert_eq!(said("MetadataOptions.HttpPutResponseHopLimit").as_deref(), Some("2"));
-    assert_eq!(said("BlockDeviceMapping.1.Ebs.VolumeSize").as_deref(), Some("30"));
-    assert_eq!(said("BlockDeviceMapping.1.DeviceName").as_deref(), Some("/dev/sda1"), "the image's root device");
+    let parameter = |name: &str| launch["params"][name].as_str().map(str::to_owned);
+    assert_eq!(parameter("NetworkInterface.1.SubnetId"), Some(lan));
+    assert_eq!(parameter("NetworkInterface.1.SecurityGroupId.1"), Some(group));
+    assert_eq!(parameter("NetworkInterface.1.AssociatePublicIpAddress").as_deref(), Some("false"));
+    assert_eq!(parameter("MetadataOptions.HttpPutResponseHopLimit").as_deref(), Some("2"));
+    assert_eq!(parameter("BlockDeviceMapping.1.Ebs.VolumeSize").as_deref(), Some("30"));
+    assert_eq!(parameter("BlockDeviceMapping.1.DeviceName").as_deref(), Some("/dev/sda1"), "the image's root device");
     let tags = by_hand(&format!("print(*ec2.describe_vpcs(VpcIds=['{vpc}'])['Vpcs'][0].get('Tags', []))"));
     assert_eq!(tags, [""; 0]);
 }

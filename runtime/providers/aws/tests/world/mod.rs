@@ -385,18 +385,18 @@ impl World {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
+            join: None,
         };
         let content = ContentHash::from("content");
         MachineRequest {
             token: Token::of_generation(&self.uid, &address, generation),
-            request: MachineRequest::hash_of(&address, generation, &content, ip, &boot),
+            hash: MachineRequest::hash_of(&address, generation, &content, ip, &boot),
             address,
             generation,
             machine: self.machine(),
             content,
             ip,
-            pinned: Arc::default(),
+            reserved_ips: Arc::default(),
             boot,
         }
     }

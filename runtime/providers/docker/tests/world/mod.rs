@@ -147,18 +147,18 @@ impl World {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
+            join: None,
         };
         let content = ContentHash::from("content");
         MachineRequest {
             token: Token::of_generation(&self.uid, &address, generation),
-            request: MachineRequest::hash_of(&address, generation, &content, None, &boot),
+            hash: MachineRequest::hash_of(&address, generation, &content, None, &boot),
             address,
             generation,
             machine,
             content,
             ip: None,
-            pinned: Arc::default(),
+            reserved_ips: Arc::default(),
             boot,
         }
     }
@@ -166,7 +166,7 @@ impl World {
     /// Updates the hash of a changed request.
     pub fn sealed(&self, mut request: MachineRequest) -> MachineRequest {
         let MachineRequest { address, generation, content, ip, boot, .. } = &request;
-        request.request = MachineRequest::hash_of(address, *generation, content, *ip, boot);
+        request.hash = MachineRequest::hash_of(address, *generation, content, *ip, boot);
         request
     }
 

@@ -51,7 +51,7 @@ pub enum CloudFault {
     /// Assigns a free IP address to an unmanaged resource.
     UnmanagedResource(IpAddr),
     /// Releases the IP address of an unmanaged resource.
-    RemoveStranger(IpAddr),
+    RemoveUnmanaged(IpAddr),
     /// Hides the machine's state for this time.
     UnknownState(Address, u64),
     /// Lets the cloud run out of capacity.
@@ -184,7 +184,7 @@ impl SimCloud {
                 }
                 self.ips.insert(*ip, IpHolder::UnmanagedResource("an unmanaged network interface".to_owned()));
             }
-            CloudFault::RemoveStranger(ip) => {
+            CloudFault::RemoveUnmanaged(ip) => {
                 if matches!(self.ips.get(ip), Some(IpHolder::UnmanagedResource(_))) {
                     self.ips.remove(ip);
                 }

@@ -78,26 +78,26 @@ impl SimCloud {
             return Err(failed("RequestLimitExceeded", "too many requests"));
         }
         let complete = self.faults.partial_listings == 0;
-        let mut dice = 0;
+        let mut draws = 0;
         if !complete {
             self.faults.partial_listings -= 1;
-            dice = self.random.number();
+            draws = self.random.number();
             self.touch();
         }
-        let shown = |key: Key| complete || mix(key ^ dice) % 100 >= MISSING_PERCENT;
+        let shown = |key: Key| complete || mix(key ^ draws) % 100 >= MISSING_PERCENT;
         let lag = |key: Key, since_ms: u64| self.lags(key, since_ms);
         let machines = self
             .machines
             .iter()
             .filter(|(key, machine)| machine.ownership.uid == *uid && shown(**key) && !lag(**key, machine.made_ms))
-            .map(|(key, machine)| shown_machine(machine, now, lag(*key, machine.since_ms)))
+            .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since_ms)))
             .collect();
         let volumes = |retired: bool| {
             let found = self.volumes.iter().filter(move |(key, volume)| {
                 let ours = volume.ownership.uid == *uid && volume.retired == retired;
                 ours && shown(**key) && !lag(**key, volume.made_ms)
             });
-            found.map(|(key, volume)| shown_volume(volume, lag(*key, volume.since_ms))).collect()
+            found.map(|(key, volume)| listed_volume(volume, lag(*key, volume.since_ms))).collect()
         };
         let resources = self
             .resources
@@ -254,7 +254,7 @@ impl SimCloud {
     }
 }
 
-fn shown_machine(machine: &SimMachine, now: u64, lags: bool) -> Machine {
+fn listed_machine(machine: &SimMachine, now: u64, lags: bool) -> Machine {
     let state = if now < machine.unknown_until_ms {
         MachineState::Unknown
     } else {
@@ -264,7 +264,7 @@ fn shown_machine(machine: &SimMachine, now: u64, lags: bool) -> Machine {
     Machine { id: machine.id.clone(), ownership: machine.ownership.clone(), state, ip: machine.ip }
 }
 
-fn shown_volume(volume: &SimVolume, lags: bool) -> Volume {
+fn listed_volume(volume: &SimVolume, lags: bool) -> Volume {
     let state = volume.before.filter(|_| lags).unwrap_or(volume.state);
     let held = |machine, attached| VolumeState::Held(Attachment { machine: machine_id(machine), attached });
     Volume {

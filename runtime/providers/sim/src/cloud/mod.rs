@@ -34,7 +34,8 @@ pub struct SimCloud {
     pub(crate) random: Random,
     seed: u64,
     /// Number of created resources and nodes.
-    made: u64,
+    #[serde(rename = "made")]
+    created: u64,
     now_ms: u64,
     changes: u64,
     timers: BTreeSet<(u64, Timer)>,
@@ -93,7 +94,7 @@ impl SimCloud {
             settings,
             random: Random::new(seed),
             seed,
-            made: 0,
+            created: 0,
             now_ms: 0,
             changes: 0,
             timers: BTreeSet::new(),
@@ -201,7 +202,7 @@ impl SimCloud {
     }
 
     pub(crate) fn next_key(&mut self) -> Key {
-        self.made += 1;
-        key(self.seed, self.made)
+        self.created += 1;
+        key(self.seed, self.created)
     }
 }

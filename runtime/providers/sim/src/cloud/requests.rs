@@ -109,7 +109,7 @@ impl SimCloud {
                 let (key, state) = self.machine_for(uid, machine)?;
                 match state {
                     MachineState::Stopped => {
-                        self.room_for_one()?;
+                        self.check_capacity()?;
                         self.start_machine(key);
                         Ok(())
                     }
@@ -150,7 +150,7 @@ impl SimCloud {
     }
 
     fn create_machine(&mut self, uid: &ClusterUid, request: &MachineRequest) -> Result<(), CallError> {
-        if self.is_repeated(&request.token, &request.request)? {
+        if self.is_repeated(&request.token, &request.hash)? {
             // Repeats the first answer, even if the machine no longer exists.
             return Ok(());
         }
@@ -171,7 +171,7 @@ impl SimCloud {
                     let text = text.filter(|_| fields.get("machines") != Some(&Value::Bool(false)));
                     if let Some(net) = text.and_then(|text| text.parse::<IpNet>().ok()) {
                         subnet = Some((resource.address.clone(), net));
-                        network = Some(self.network_around(resource).address.clone());
+                        network = Some(self.network_of(resource).address.clone());
                     }
                 }
                 Some(_) => {
@@ -200,24 +200,24 @@ impl SimCloud {
                         format!("{ip} is used by {who}"),
                     ));
                 }
-                self.room_for_one()?;
+                self.check_capacity()?;
                 Some(ip)
             }
             None => {
-                self.room_for_one()?;
+                self.check_capacity()?;
                 match &subnet {
-                    Some((address, net)) => Some(self.free_ip(address, *net, &request.pinned)?),
+                    Some((address, net)) => Some(self.free_ip(address, *net, &request.reserved_ips)?),
                     None => None,
                 }
             }
         };
         let home = network.map_or(0, |network| self.island_of(network));
         let key = self.add_machine(uid, request, ip, home);
-        self.note_token(&request.token, request.request.clone(), machine_id(key).to_string());
+        self.note_token(&request.token, request.hash.clone(), machine_id(key).to_string());
         Ok(())
     }
 
-    fn room_for_one(&self) -> Result<(), CallError> {
+    fn check_capacity(&self) -> Result<(), CallError> {
         if self.faults.no_capacity || self.live_machines >= self.settings.capacity {
             let why = "insufficient capacity for this machine type".to_owned();
             return Err(refusal(ErrorClass::Capacity, "InsufficientInstanceCapacity", why));
@@ -226,7 +226,7 @@ impl SimCloud {
     }
 
     /// Returns the network of a subnet, or the resource itself.
-    fn network_around<'a>(&'a self, subnet: &'a SimResource) -> &'a SimResource {
+    fn network_of<'a>(&'a self, subnet: &'a SimResource) -> &'a SimResource {
         let mut network = subnet;
         // Ends because each resource references only earlier ones.
         loop {

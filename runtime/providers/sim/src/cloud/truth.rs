@@ -12,7 +12,7 @@ use super::SimCloud;
 use crate::records::{Key, SimMachine, SimVolume, SimVolumeState, machine_id, machine_key, node_key, volume_key};
 
 /// Maximum number of violations and of committed states that are kept.
-const MAX_KEPT: usize = 100;
+const MAX_RECORDS: usize = 100;
 
 /// Broken rules and committed cluster states. Not part of a cloud's file.
 #[derive(Debug, Clone, Default)]
@@ -57,13 +57,13 @@ pub struct SimNode {
 
 impl History {
     pub(crate) fn violated(&mut self, invariant: &'static str, what: String) {
-        if self.violations.len() < MAX_KEPT {
+        if self.violations.len() < MAX_RECORDS {
             self.violations.push(Violation { invariant, what });
         }
     }
 
     pub(crate) fn committed(&mut self, state: Arc<ClusterState>) {
-        if self.commits.len() >= MAX_KEPT {
+        if self.commits.len() >= MAX_RECORDS {
             self.commits.pop_front();
         }
         self.commits.push_back(state);

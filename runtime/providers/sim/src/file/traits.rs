@@ -148,7 +148,7 @@ impl SimMember {
     /// # Errors
     /// When the file cannot be used.
     pub fn boot_id(&self) -> Result<Option<BootId>, SimFileError> {
-        self.ask(|cloud, member, _| cloud.boot_id(member).filter(|_| cloud.machine_runs(member)))
+        self.query_cloud(|cloud, member, _| cloud.boot_id(member).filter(|_| cloud.machine_runs(member)))
     }
 
     /// Returns true if the machine is frozen. Its controller pauses, and later continues with its old state.
@@ -156,7 +156,7 @@ impl SimMember {
     /// # Errors
     /// When the file cannot be used.
     pub fn is_frozen(&self) -> Result<bool, SimFileError> {
-        self.ask(|cloud, member, _| cloud.live_machines_at(member).last().is_some_and(|machine| machine.frozen))
+        self.query_cloud(|cloud, member, _| cloud.live_machines_at(member).last().is_some_and(|machine| machine.frozen))
     }
 
     /// Returns the machine's boot document.
@@ -164,7 +164,7 @@ impl SimMember {
     /// # Errors
     /// When the file cannot be used.
     pub fn boot_document(&self) -> Result<Option<BootDocument>, SimFileError> {
-        self.ask(|cloud, member, _| cloud.boot_document(member).cloned())
+        self.query_cloud(|cloud, member, _| cloud.boot_document(member).cloned())
     }
 
     /// Returns the boot reports of all machines that this one can reach.
@@ -172,7 +172,7 @@ impl SimMember {
     /// # Errors
     /// When the file cannot be used.
     pub fn boot_reports(&self) -> Result<Vec<(Address, BootReport)>, SimFileError> {
-        self.ask(SimCloud::boot_reports)
+        self.query_cloud(SimCloud::boot_reports)
     }
 
     /// Lets the machines of stateful services follow the orders of this leader.
@@ -180,10 +180,10 @@ impl SimMember {
     /// # Errors
     /// When the file cannot be used.
     pub fn order_services(&self, orders: &BTreeMap<Address, Membership>) -> Result<(), SimFileError> {
-        self.ask(|cloud, _, now_ms| cloud.order_services(orders, now_ms))
+        self.query_cloud(|cloud, _, now_ms| cloud.order_services(orders, now_ms))
     }
 
-    fn ask<T>(&self, question: impl FnOnce(&mut SimCloud, &Address, u64) -> T) -> Result<T, SimFileError> {
+    fn query_cloud<T>(&self, question: impl FnOnce(&mut SimCloud, &Address, u64) -> T) -> Result<T, SimFileError> {
         self.provider.file.with(|cloud| {
             let now_ms = cloud.now_ms();
             question(cloud, &self.member, now_ms)
@@ -233,14 +233,14 @@ impl Provider for SimMember {
 #[async_trait]
 impl LeaderDetector for SimMember {
     async fn observe(&self) -> Leadership {
-        self.ask(SimCloud::leadership).unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
+        self.query_cloud(SimCloud::leadership).unwrap_or_else(|error| Leadership::Unknown(error.to_string()))
     }
 }
 
 #[async_trait]
 impl SwarmControl for SimMember {
     async fn nodes(&self) -> Result<SwarmView, String> {
-        self.ask(SimCloud::nodes).map_err(|error| error.to_string())?
+        self.query_cloud(SimCloud::nodes).map_err(|error| error.to_string())?
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {
@@ -251,39 +251,39 @@ impl SwarmControl for SimMember {
     }
 
     async fn stop_local_engine(&self) -> Result<(), String> {
-        self.ask(SimCloud::stop_engine).map_err(|error| error.to_string())?
+        self.query_cloud(SimCloud::stop_engine).map_err(|error| error.to_string())?
     }
 
     async fn start_local_engine(&self) -> Result<(), String> {
-        self.ask(SimCloud::start_engine).map_err(|error| error.to_string())?
+        self.query_cloud(SimCloud::start_engine).map_err(|error| error.to_string())?
     }
 }
 
 #[async_trait]
 impl SpecStore for SimMember {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        self.ask(SimCloud::cluster_state)?
+        self.query_cloud(SimCloud::cluster_state)?
     }
 
     async fn create_state(&self, cluster_state: &ClusterState) -> CommitResult {
-        self.ask(|cloud, member, now_ms| cloud.create_state(member, cluster_state, now_ms))
+        self.query_cloud(|cloud, member, now_ms| cloud.create_state(member, cluster_state, now_ms))
             .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 
     async fn update_state(&self, base: StateVersion, cluster_state: &ClusterState) -> CommitResult {
-        self.ask(|cloud, member, now_ms| cloud.update_state(member, base, cluster_state, now_ms))
+        self.query_cloud(|cloud, member, now_ms| cloud.update_state(member, base, cluster_state, now_ms))
             .unwrap_or_else(|error| CommitResult::Unknown(error.to_string()))
     }
 
     async fn revision(&self, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
-        self.ask(|cloud, member, now_ms| cloud.revision(member, revision, now_ms))?
+        self.query_cloud(|cloud, member, now_ms| cloud.revision(member, revision, now_ms))?
     }
 
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
-        self.ask(|cloud, member, now_ms| cloud.put_revision(member, revision, bytes, now_ms))?
+        self.query_cloud(|cloud, member, now_ms| cloud.put_revision(member, revision, bytes, now_ms))?
     }
 
     async fn revisions(&self) -> Result<Vec<RevisionId>, StoreError> {
-        self.ask(SimCloud::revisions)?
+        self.query_cloud(SimCloud::revisions)?
     }
 }

@@ -14,7 +14,7 @@ use crate::cloud::SimCloud;
 const MAX_REVISION_BYTES: usize = 1_000_000;
 
 /// Minimum number of revisions that are kept.
-const KEPT_REVISIONS: usize = 10;
+const RETAINED_REVISIONS: usize = 10;
 
 /// Error of a write on a partitioned leader.
 pub(crate) const TIMED_OUT: &str = "the write timed out: the leader cannot reach a majority of the managers";
@@ -266,7 +266,7 @@ impl Swarm {
             .map(|(id, kept)| (kept.kept_ms, id.clone()))
             .collect();
         old.sort();
-        let surplus = self.revisions.len().saturating_sub(KEPT_REVISIONS);
+        let surplus = self.revisions.len().saturating_sub(RETAINED_REVISIONS);
         for (_, id) in old.into_iter().take(surplus) {
             self.revisions.remove(&id);
         }

@@ -147,7 +147,7 @@ impl TestCluster {
             disk: None,
             data_disk: None,
             spot: false,
-            entry: None,
+            join: None,
         };
         let content = ContentHash::from("content");
         MachineRequest {
@@ -155,10 +155,10 @@ impl TestCluster {
             generation,
             token: Token::of_generation(&self.uid, address, generation),
             machine: instance("sim.Machine", &[("network", Value::Ref("net".to_owned()))]),
-            request: MachineRequest::hash_of(address, generation, &content, ip, &boot),
+            hash: MachineRequest::hash_of(address, generation, &content, ip, &boot),
             content,
             ip,
-            pinned: Arc::new((1..=self.size).map(self::ip).collect()),
+            reserved_ips: Arc::new((1..=self.size).map(self::ip).collect()),
             boot,
         }
     }
@@ -208,7 +208,7 @@ impl TestCluster {
                 kind: OperationKind::Create,
                 generation: Generation(generation),
                 revision: RevisionId::from("sha256:1"),
-                request: None,
+                request_hash: None,
                 pending_termination: Default::default(),
                 rebooted: false,
                 availability: None,

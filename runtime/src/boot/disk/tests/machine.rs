@@ -46,8 +46,8 @@ pub(super) fn in_child_process(test: &str) -> bool {
         .env(CHILD_PROCESS, "1")
         .output()
         .unwrap();
-    let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success() && said.contains("1 passed"), "{said}");
+    let printed = format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success() && printed.contains("1 passed"), "{printed}");
     false
 }
 
@@ -166,7 +166,7 @@ impl Machine {
         let all = || disks.iter().map(|disk| disk.bytes()).collect::<Vec<_>>();
         let before = all();
         let error = self.mount(it).await.expect_err(words);
-        assert!(error.code == code && said(&error).contains(words), "{words}: {error:?}");
+        assert!(error.code == code && printed(&error).contains(words), "{words}: {error:?}");
         assert!(all() == before, "{words}: bytes were changed");
         assert!(!self.path("place/kit").exists(), "{words}");
         error
@@ -197,7 +197,7 @@ impl Loop {
 }
 
 /// Returns the message and the help of an error.
-pub(super) fn said(error: &OperatorError) -> String {
+pub(super) fn printed(error: &OperatorError) -> String {
     format!("{}; {}", error.message, error.help.as_deref().unwrap_or_default())
 }
 

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::engine::tests::{FakeEngine, Reply, error_reply, reply};
-use crate::{KEPT_REVISIONS, ManagerEngine, ServiceCommands};
+use crate::{ManagerEngine, RETAINED_REVISIONS, ServiceCommands};
 
 /// Configs by ID, and the index of the last change.
 #[derive(Default)]
@@ -217,7 +217,7 @@ async fn old_unused_revisions_are_pruned() {
     // Storing a revision again renews it.
     world.store.put_revision(&revision_of(&bytes[1]), &bytes[1]).await.unwrap();
     let left = world.store.revisions().await.unwrap();
-    assert_eq!(left.len(), KEPT_REVISIONS);
+    assert_eq!(left.len(), RETAINED_REVISIONS);
     for kept in [&bytes[0][..], &bytes[1], &bytes[13], b"young"] {
         assert!(left.contains(&revision_of(kept)), "{kept:?}");
     }

@@ -4,12 +4,12 @@
 use kit_model::{Admission, Outcome};
 
 /// Admission of one call.
-pub(crate) struct Admitted<'a> {
+pub(crate) struct GuardedCall<'a> {
     admission: Admission<'a>,
     changed: bool,
 }
 
-impl<'a> Admitted<'a> {
+impl<'a> GuardedCall<'a> {
     pub(crate) const fn by(admission: Admission<'a>) -> Self {
         Self { admission, changed: false }
     }
@@ -18,7 +18,7 @@ impl<'a> Admitted<'a> {
     ///
     /// # Errors
     /// If the lease guard refuses: `NotSent` for the first request of the call, `Unknown` for a later one.
-    pub(crate) fn ask(&mut self) -> Result<(), Outcome> {
+    pub(crate) fn check_lease(&mut self) -> Result<(), Outcome> {
         match (self.admission)() {
             Ok(()) => {
                 self.changed = true;
@@ -40,11 +40,11 @@ mod tests {
     fn refusal_after_first_request_is_unknown() {
         let over = AtomicBool::new(true);
         let gate = || if over.load(Ordering::SeqCst) { Err("it is over".to_owned()) } else { Ok(()) };
-        let mut call = Admitted::by(&gate);
-        assert_eq!(call.ask(), Err(Outcome::NotSent("it is over".to_owned())));
+        let mut call = GuardedCall::by(&gate);
+        assert_eq!(call.check_lease(), Err(Outcome::NotSent("it is over".to_owned())));
         over.store(false, Ordering::SeqCst);
-        assert_eq!(call.ask(), Ok(()));
+        assert_eq!(call.check_lease(), Ok(()));
         over.store(true, Ordering::SeqCst);
-        assert!(matches!(call.ask(), Err(Outcome::Unknown(why)) if why.ends_with("it is over")));
+        assert!(matches!(call.check_lease(), Err(Outcome::Unknown(why)) if why.ends_with("it is over")));
     }
 }
