@@ -17,7 +17,8 @@ fn expected(subject: &str, expected: &str, found: &str) -> String {
 // Names
 
 /// Common names of other languages.
-const HINTS: [(&str, &str); 5] = [
+const HINTS: [(&str, &str); 6] = [
+    ("file", "use a data source: `metadata file { name(path: string): string }`, then `meta.file.name(\"path\")`"),
     ("merge", "use `value with { name = … }`"),
     ("len", "use `.count` of a list, or `.length` of a string"),
     ("length", "use `.count` of a list, or `.length` of a string"),
@@ -78,6 +79,13 @@ pub(crate) fn undefined<'n>(
 pub(crate) fn unquoted_string(span: Span, name: &str, string: &str) -> Diagnostic {
     Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"))
         .with_help(format!("a string needs quotes: \"{string}\""))
+}
+
+/// `Machine` instead of `aws.Machine`.
+pub(crate) fn name_of_module(span: Span, module: &str, name: &str) -> Diagnostic {
+    Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"))
+        .with_help(format!("use `{module}.{name}`"))
+        .with_fix(span, format!("{module}.{name}"), false)
 }
 
 /// Terraform's `aws_vpc.net.id` instead of `net`.
@@ -326,6 +334,10 @@ pub(crate) fn not_iterable(span: Span, found: &str, is_pair: bool) -> Diagnostic
 pub(crate) fn not_indexable(span: Span, found: &str) -> Diagnostic {
     let help = found.strip_prefix("group ").map(|group| format!("use the ID of a member: `{group}.ID`"));
     mismatch(span, "", "a list or a map", found).maybe_help(help)
+}
+
+pub(crate) fn member_by_position(span: Span, group: &str) -> Diagnostic {
+    mismatch(span, "", "the ID of a member", "int").with_help(format!("use `{group}.members[\"ID\"]`"))
 }
 
 pub(crate) fn invalid_with(span: Span, found: &str) -> Diagnostic {
@@ -643,6 +655,9 @@ pub(crate) fn unknown_data_source<'n>(
     let error = Diagnostic::error(codes::UNKNOWN_METADATA, span, format!("unknown data source `meta.{prefix}{name}`"));
     match stdlib::MODULES.iter().find(|module| prefix.is_empty() && module.name == name) {
         Some(module) => error.with_help(format!("add `use {}` at the top of the file", module.path)),
+        None if prefix.is_empty() && DECLARED_BY_FILES.contains(&name) => {
+            error.with_help(format!("declare its values: `metadata {name} {{ … }}`"))
+        }
         None => names.suggest(error, name, known, "known names"),
     }
 }

@@ -69,6 +69,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 }
                 Expected::Block if own == "." => diagnostic.with_help("a resource has only its name, such as `net`"),
                 Expected::Role => diagnostic.with_help("use `group name: swarm.Worker { … }`"),
+                Expected::Message if matches!(own, "and" | "or") => with_hint(diagnostic, text, start, end, span),
                 Expected::Message => diagnostic.with_help("`else \"…\"` is shown if the condition is false"),
                 _ => or_stray_character(diagnostic, own),
             }
@@ -173,7 +174,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
 }
 
 /// Help for a `=` among the elements in brackets.
-const UNCLOSED_BEFORE: &str = "close the bracket before this field, or use `==` to compare";
+const UNCLOSED_BEFORE: &str = "arguments and elements have no names; before a field, close the bracket";
 
 fn expectation(expected: Expected) -> (Code, &'static str) {
     match expected {
@@ -229,6 +230,7 @@ const HINTS: &[(&str, Code, &str, Option<&str>)] = &[
     ("%", codes::FOREIGN_OPERATOR, "use `a.mod(b)`; a percentage is one word: `25%`", None),
     ("/", codes::FOREIGN_OPERATOR, "use `a.div(b)`", None),
     ("?", codes::FOREIGN_OPERATOR, "use `if condition then a else b`", None),
+    ("if", codes::FOREIGN_OPERATOR, "use `if condition then a else b`", None),
     ("..", codes::FOREIGN_OPERATOR, "use `1..=3`, which includes both ends", None),
     ("${", codes::EXPECTED_VALUE, "outside of a string, use the name without `${` and `}`", None),
     ("'", codes::STRAY_CHARACTER, "strings have double quotes", None),
@@ -240,6 +242,7 @@ const HINTS: &[(&str, Code, &str, Option<&str>)] = &[
     ("locals", codes::EXPECTED_DECLARATION, "use `let name = value`", None),
     ("const", codes::EXPECTED_DECLARATION, "use `let name = value`", None),
     ("var", codes::EXPECTED_DECLARATION, "use `let name = value`", None),
+    ("def", codes::EXPECTED_DECLARATION, "use `fn name(…): type = value`", None),
     ("import", codes::EXPECTED_DECLARATION, "the keyword is `use`", Some("use")),
     ("module", codes::EXPECTED_DECLARATION, "use `use \"./file.kit\"`, or `resource name = Component { … }`", None),
     ("provider", codes::EXPECTED_DECLARATION, "`provider` is a field of `cluster`", None),
@@ -329,7 +332,7 @@ fn with_hint(
     if diagnostic.code == codes::EXPECTED_DECLARATION && is_word {
         let declarations = KEYWORDS.iter().filter(|keyword| keyword.class == KeywordClass::Declaration);
         let nearest = declarations.map(|keyword| (strsim::damerau_levenshtein(keyword.word, word), keyword.word)).min();
-        if let Some((1..=2, meant)) = nearest {
+        if let Some((_, meant)) = nearest.filter(|(distance, _)| (1..=word.len().min(4) / 2).contains(distance)) {
             return diagnostic.with_help(format!("did you mean `{meant}`?")).with_fix(span(start, end), meant, false);
         }
     }

@@ -160,7 +160,7 @@ const CASES: &[(&str, &[&str])] = &[
             "3:3 expected a declaration, found `-`",
         ],
     ),
-    ("let a = 1\n  b = 2\nlet c = 3", &["2:3 expected a declaration, found `b` (did you mean `fn`?)"]),
+    ("let a = 1\n  b = 2\nlet c = 3", &["2:3 expected a declaration, found `b`"]),
     ("member m1 { }", &["1:1 expected a declaration, found `member` (a `member` belongs in the braces of a `group`)"]),
 ];
 

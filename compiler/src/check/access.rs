@@ -164,6 +164,12 @@ impl Checker<'_> {
         let (key, element) = match self.program.strip(&base_ty).clone() {
             Ty::List(element) => (Ty::Int, (*element).clone()),
             Ty::Map(value) => (Ty::Str, (*value).clone()),
+            Ty::Members(def) if matches!(self.program.expr(module, index), Expr::Int(_)) => {
+                let (span, group) = (self.program.expr_span(module, index), self.program.path_of(def));
+                self.mark_error(module, index);
+                self.report.push(|_| diagnostics::member_by_position(span, &group));
+                (Ty::Error, Ty::Error)
+            }
             Ty::Members(def) => (Ty::Str, Ty::Member(def)),
             Ty::Error => (Ty::Error, Ty::Error),
             Ty::Secret(_) => {

@@ -66,7 +66,7 @@ impl Resolver<'_> {
         let Some(key) = field.key().filter(|_| !self.errors.touches(field)).and_then(|key| key.plain_text()) else {
             return;
         };
-        let at = self.span(span);
+        let (at, Some(value)) = (self.span(span), field.value()) else { return };
         if key != FAILS_WITH {
             self.report.push(|names| diagnostics::unknown_test_field(names, at, &key, FAILS_WITH));
             return;
@@ -76,8 +76,8 @@ impl Resolver<'_> {
             self.report.push(|_| diagnostics::field_twice(at, first, FAILS_WITH));
             return;
         }
-        let text = match field.value() {
-            Some(ast::Expr::String(text)) => text.plain_text().filter(|text| !text.trim().is_empty()),
+        let text = match value {
+            ast::Expr::String(text) => text.plain_text().filter(|text| !text.trim().is_empty()),
             _ => None,
         };
         match text {

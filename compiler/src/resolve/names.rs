@@ -126,6 +126,15 @@ impl Resolver<'_> {
         }
     }
 
+    /// Returns the first module of the file that defines a name.
+    fn module_with(&self, name: Name) -> Option<Name> {
+        let defines = |module: u16| matches!(self.program.module(module).by_name.get(&name), Some(Binding::Def(_)));
+        let mut bindings = self.by_name.iter().chain(self.outer.iter().flat_map(|outer| outer.by_name));
+        bindings
+            .find(|(_, it)| matches!(it, Binding::Module(Some(module), _) if defines(*module)))
+            .map(|(name, _)| *name)
+    }
+
     /// Reports an undefined name, once in a file, unless a declaration with a syntax error may declare it.
     pub(super) fn undefined(&mut self, written: &ast::Name, name: Name) {
         let (text, span) = (written.text(), Self::name_span(written));
@@ -138,6 +147,11 @@ impl Resolver<'_> {
             self.bare_string_end = end;
             let span = self.span(span);
             self.report.push(|_| diagnostics::unquoted_string(span, text, &string));
+            return;
+        }
+        if let Some(module) = self.module_with(name).filter(|_| text.starts_with(char::is_uppercase)) {
+            let (span, module) = (self.span(span), self.program.names.text(module));
+            self.report.push(|_| diagnostics::name_of_module(span, module, text));
             return;
         }
         let is_called =

@@ -47,8 +47,8 @@ impl Evaluator<'_> {
         else {
             return;
         };
-        // A duplicate member is reported already. A `for` or a machine that sets the same IP for all members is reported once.
-        if first_name == name || (first_span == span && reported.contains(&span)) {
+        // A duplicate member is reported already. A `for` or a machine that sets the IP of several members is reported once.
+        if first_name == name || reported.contains(&span) {
             return;
         }
         reported.push(span);
