@@ -162,7 +162,7 @@ impl Apply {
         if let Some(pace) = self.pace {
             self.cluster_args.set_pace(graph, pace)?;
         }
-        let operator = self.cluster_args.make(graph)?;
+        let operator = self.cluster_args.create_operator(graph)?;
         if let Some(file) = &self.file {
             self.cluster_args.remember_file(&graph.cluster.name, file);
         }
@@ -178,7 +178,7 @@ impl Apply {
         listener: Option<Listener>,
     ) -> Result<Exit, Failure> {
         let member = Address::from(member);
-        let leaders = revision.spec.leader_group().map(|group| group.members.clone()).unwrap_or_default();
+        let leaders = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
         if !leaders.contains(&member) {
             let known: Vec<&str> = leaders.iter().map(Address::as_str).collect();
             return Err(Failure::new(
@@ -286,7 +286,7 @@ impl Apply {
         let begun = Instant::now();
         let graph = &compiled.graph;
         block_on(async {
-            if let Some(operator) = self.cluster_args.of_graph(graph)?
+            if let Some(operator) = self.cluster_args.find_operator(graph)?
                 && operator.backend.is_provider_api_only()
                 && operator.is_formed().await?
                 && !operator.is_destroyed(&revision.spec).await
@@ -298,7 +298,7 @@ impl Apply {
                 }
                 return self.wait_through_provider(&operator, revision, &shown, begun, console).await;
             }
-            let planned = match self.cluster_args.of_graph(graph)? {
+            let planned = match self.cluster_args.find_operator(graph)? {
                 Some(operator) => operator.plan_apply(revision).await?,
                 None => DryRun::of_nothing(revision),
             };
@@ -324,12 +324,14 @@ impl Apply {
             }
             let shown = Arc::new(ProgressLine::new());
             let events = events(self.format);
-            let mut members = revision.spec.leader_group().map(|group| group.members.clone()).unwrap_or_default();
+            let mut members = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
             members.retain(|member| operator.backend.hosts(member));
             let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Wait)?;
             let _serving = serve(listener, &operator, &revision.spec, &members)?;
             if operator.backend.is_provider_api_only() {
-                let begins = async { Ok(begin(&operator, revision, planned.restarts, self.timeout, &shown).await?) };
+                let begins = async {
+                    Ok(bootstrap_or_restart(&operator, revision, planned.restarts, self.timeout, &shown).await?)
+                };
                 let result: Result<_, Failure> = tokio::select! {
                     result = begins => result,
                     () = interrupt::received() => Err(interrupt::failure()),
@@ -341,7 +343,7 @@ impl Apply {
                 return self.wait_through_provider(&operator, revision, &shown, begun, console).await;
             }
             let work = pin!(async {
-                begin(&operator, revision, planned.restarts, self.timeout, &shown).await?;
+                bootstrap_or_restart(&operator, revision, planned.restarts, self.timeout, &shown).await?;
                 let cluster_state = operator.cluster_state(&revision.spec, self.timeout, &*shown).await?;
                 self.cluster_args.share_key(&operator).await?;
                 operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
@@ -627,7 +629,7 @@ async fn host_committed(hosted: &mut ControllerSet, operator: &Operator) -> Resu
 }
 
 /// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its leader continues.
-async fn begin(
+async fn bootstrap_or_restart(
     operator: &Operator,
     revision: &Revision,
     restarts: bool,

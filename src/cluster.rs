@@ -82,7 +82,7 @@ impl Default for ClusterArgs {
 
 impl ClusterArgs {
     /// Returns the operator for the cluster of `graph`. Creates the cluster's state on this machine if it is missing.
-    pub(crate) fn make(&self, graph: &Graph) -> Result<Operator, Failure> {
+    pub(crate) fn create_operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         self.same(&graph.cluster.name)?;
         if let Some(operator) = self.through_manager(&graph.cluster)? {
             self.store_key(graph)?;
@@ -174,7 +174,7 @@ impl ClusterArgs {
     }
 
     /// Returns the operator for the cluster of `graph`. None if the cluster does not exist yet.
-    pub(crate) fn of_graph(&self, graph: &Graph) -> Result<Option<Operator>, Failure> {
+    pub(crate) fn find_operator(&self, graph: &Graph) -> Result<Option<Operator>, Failure> {
         self.same(&graph.cluster.name)?;
         if let Some(operator) = self.through_manager(&graph.cluster)? {
             return Ok(Some(operator));
@@ -191,7 +191,7 @@ impl ClusterArgs {
 
     /// Returns the operator for the cluster of `graph`. Fails if the cluster does not exist yet.
     pub(crate) fn existing(&self, graph: &Graph) -> Result<Operator, Failure> {
-        self.of_graph(graph)?.ok_or_else(|| never_applied(&graph.cluster.name))
+        self.find_operator(graph)?.ok_or_else(|| never_applied(&graph.cluster.name))
     }
 
     /// Returns the operator of the cluster in a file. None if the cluster does not exist yet, or its name is not known.
@@ -206,7 +206,7 @@ impl ClusterArgs {
             let is_known =
                 |graph| !kit_runtime::has_other_hosts(graph, &self.state_dir) && known.as_ref().is_some_and(exists);
             return match &file.graph {
-                Some(graph) if graph.cluster.name == *name && !is_known(graph) => self.of_graph(graph),
+                Some(graph) if graph.cluster.name == *name && !is_known(graph) => self.find_operator(graph),
                 _ => Ok(known),
             };
         }
@@ -459,7 +459,7 @@ impl AnyCluster {
 
     /// Registers the cluster on this machine, as `kitc apply` does.
     pub(crate) fn remember(&self, desired_revision: &DesiredRevision) -> Result<(), Failure> {
-        self.cluster_args.make(&desired_revision.graph).map(|_| ())
+        self.cluster_args.create_operator(&desired_revision.graph).map(|_| ())
     }
 }
 

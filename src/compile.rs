@@ -155,12 +155,12 @@ impl Input {
         compiled?.ok_or(Failure::Reported)
     }
 
-    /// Same as `served`, but prints nothing and returns none on errors.
+    /// Same as [`Self::for_cluster`], but prints nothing and returns none on errors.
     pub(crate) fn for_cluster_quietly(&self, cluster_args: &ClusterArgs) -> Option<CompiledForCluster> {
         self.compile_for_cluster(cluster_args, &RefreshArgs::default(), &mut Findings::default()).ok().flatten()
     }
 
-    /// Queries the data sources of `served` again. Returns those whose answer differs from the committed one. A data source that does
+    /// Queries the data sources of [`Self::for_cluster`] again. Returns those whose answer differs from the committed one. A data source that does
     /// not answer now is left out.
     pub(crate) fn new_answers(
         &self,

@@ -48,7 +48,7 @@ impl Plan {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let compiled = self.input.for_cluster(&self.cluster_args, &self.keep, console)?;
         let revision = Revision::of(&compiled.graph)?;
-        let plan = match self.cluster_args.of_graph(&compiled.graph)? {
+        let plan = match self.cluster_args.find_operator(&compiled.graph)? {
             Some(operator) => block_on(async { Ok(operator.plan_apply(&revision).await?) })?,
             None => DryRun::of_nothing(&revision),
         };

@@ -662,7 +662,7 @@ impl Checker<'_> {
 mod tests {
     use super::*;
     use crate::codes;
-    use crate::compile::{Step, load, step};
+    use crate::compile::{Step, evaluate_and_lower, load};
     use crate::inputs::Inputs;
     use crate::sources::Sources;
 
@@ -679,7 +679,7 @@ mod tests {
         let (program, mut checked) = load(&mut sources, root, &mut report);
         let count = program.module(0).exprs.iter().position(|expr| matches!(expr, Expr::Int(3))).expect("a count");
         checked.errors[0][count] = true;
-        let Step::Failed(found) = step(&program, &checked, &sources, report, &Inputs::new(), None) else {
+        let Step::Failed(found) = evaluate_and_lower(&program, &checked, &sources, report, &Inputs::new(), None) else {
             panic!("a graph without the group");
         };
         assert_eq!(found.diagnostics.iter().map(|found| found.code).collect::<Vec<_>>(), [codes::UNEXPLAINED]);
@@ -695,7 +695,7 @@ mod tests {
         let (program, mut checked) = load(&mut sources, root, &mut report);
         assert!(!checked.completed.is_empty());
         checked.completed.clear();
-        let Step::Failed(found) = step(&program, &checked, &sources, report, &Inputs::new(), None) else {
+        let Step::Failed(found) = evaluate_and_lower(&program, &checked, &sources, report, &Inputs::new(), None) else {
             panic!("a graph without one of the networks");
         };
         assert_eq!(found.diagnostics.iter().map(|found| found.code).collect::<Vec<_>>(), [codes::UNEXPLAINED]);

@@ -3,7 +3,7 @@
 use kit_lang::{Diagnostic, Severity, SourceId, Span};
 
 use crate::codes;
-use crate::compile::{Findings, Step, load, step};
+use crate::compile::{Findings, Step, evaluate_and_lower, load};
 use crate::hir::{Program, TestDecl};
 use crate::input_values::hide_inputs;
 use crate::inputs::{Answer, Inputs, MAX_LOOKUP_ROUNDS};
@@ -66,7 +66,7 @@ pub fn run_tests<A: Into<Answer>>(
         let mut found = Findings::default();
         // After the last round, the file is compiled once more.
         for _ in 0..=MAX_LOOKUP_ROUNDS {
-            match step(&program, &checked, sources, Report::default(), &inputs, Some(test)) {
+            match evaluate_and_lower(&program, &checked, sources, Report::default(), &inputs, Some(test)) {
                 Step::Done(compiled) => found.diagnostics = compiled.warnings,
                 Step::Failed(failed) => found = failed,
                 Step::Need(lookups) => match answer(&lookups) {

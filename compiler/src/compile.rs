@@ -163,11 +163,11 @@ pub fn compile(sources: &mut Sources, root: SourceId, inputs: &Inputs) -> Step {
     let mut report = Report::default();
     let (program, checked) = load_with(sources, root, inputs, &mut report);
     hide_inputs(&program, sources, inputs);
-    step(&program, &checked, sources, report, inputs, None)
+    evaluate_and_lower(&program, &checked, sources, report, inputs, None)
 }
 
 /// Compiles a program, with the conditions of a test.
-pub(crate) fn step(
+pub(crate) fn evaluate_and_lower(
     program: &Program,
     checked: &Checked,
     sources: &Sources,
@@ -359,7 +359,7 @@ struct UsedModule {
 /// Reads a file and its modules into a program. The file gets the number 0.
 pub(crate) fn read_into(mut program: Program, sources: &mut Sources, root: SourceId, report: &mut Report) -> Program {
     let mut known: BTreeMap<SourceId, (u16, Progress)> = BTreeMap::new();
-    let mut open = vec![begin(&mut program, &mut known, sources, root, Rc::from(""), false, report)];
+    let mut open = vec![parse_module(&mut program, &mut known, sources, root, Rc::from(""), false, report)];
     while let Some(mut file) = open.pop() {
         let Some(declaration) = file.uses.next() else {
             record_modules(&program, &file);
@@ -406,7 +406,7 @@ pub(crate) fn read_into(mut program: Program, sources: &mut Sources, root: Sourc
                 report.push(|_| diagnostics::too_many_modules(span, MAX_MODULES));
             }
             Some((source, None)) => {
-                let begun = begin(&mut program, &mut known, sources, source, Rc::from(stem), is_std, report);
+                let begun = parse_module(&mut program, &mut known, sources, source, Rc::from(stem), is_std, report);
                 if !is_std {
                     check_is_module(&begun, span, report);
                 }
@@ -450,7 +450,7 @@ fn check_is_module(used: &OpenFile, span: Span, report: &mut Report) {
 }
 
 /// Parses a file and adds an empty module for it.
-fn begin(
+fn parse_module(
     program: &mut Program,
     known: &mut BTreeMap<SourceId, (u16, Progress)>,
     sources: &mut Sources,

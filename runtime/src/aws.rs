@@ -104,7 +104,7 @@ impl ClusterBackend for AwsBackend {
 
     fn initial_revision(&self, revision: &Revision) -> Result<Revision, OperatorError> {
         let Err(too_much) = self.check_user_data_size(revision) else { return Ok(revision.clone()) };
-        let leaders = revision.of_leaders()?;
+        let leaders = revision.managers_only()?;
         self.check_user_data_size(&leaders).map_err(|why| match leaders.spec.revision == revision.spec.revision {
             true => cannot(&too_much),
             false => cannot(&format!("{why}, even with only the group of managers")),

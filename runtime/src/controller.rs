@@ -14,11 +14,11 @@ use kit_graph::Graph;
 use kit_model::{
     Action, Address, Authority, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid,
     CommitResult, ControllerIdentity, Effect, EffectId, Event, Inventory, LeaderDetector, Leadership, Level,
-    MachineRequest, Now, Observation, Outcome, Policy, Provider, Report, RevisionId, Spec, SpecStore, StateError,
+    MachineRequest, Now, Observation, Outcome, Policy, Provider, Report, RevisionId, Spec, StateError, StateStore,
     StateVersion, StoreError, SwarmControl, SwarmView, Versioned,
 };
 use kit_planner::{LeaseGuard, Reconciler};
-use kit_swarm::failpoints::{Point, pass};
+use kit_swarm::failpoints::{Point, fail_point};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{Id, JoinError, JoinSet};
 use tokio::time::{sleep, timeout};
@@ -394,7 +394,7 @@ pub struct Context {
     /// The Swarm, through the same engine.
     pub swarm: Arc<dyn SwarmControl>,
     /// The cluster state and its revisions, through the same engine.
-    pub store: Arc<dyn SpecStore>,
+    pub store: Arc<dyn StateStore>,
     /// The controller's machine.
     pub host: Arc<dyn Host>,
     /// The clock that leases are measured with.
@@ -589,16 +589,16 @@ impl Executor {
             // After an error, the next revision tries again.
             let _ = self.state.revisions().prune_unnamed(&named);
         }
-        Ok(self.known(spec))
+        Ok(self.track_member_ips(spec))
     }
 
     /// Returns the specification of a revision in the cache.
     pub(crate) async fn cached_spec(&self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
         let bytes = self.state.revisions().revision(revision).await.map_err(|error| error.to_string())?;
-        Ok(self.known(spec_of(&bytes, revision)?))
+        Ok(self.track_member_ips(spec_of(&bytes, revision)?))
     }
 
-    fn known(&self, spec: Spec) -> Arc<Spec> {
+    fn track_member_ips(&self, spec: Spec) -> Arc<Spec> {
         let ips = spec.members.values().filter_map(|member| member.ip);
         self.ips.lock().unwrap_or_else(PoisonError::into_inner).extend(ips);
         Arc::new(spec)
@@ -611,12 +611,12 @@ impl Executor {
         cluster_state: &ClusterState,
         revision: &RevisionId,
     ) -> Event {
-        pass(Point::FirstStateToWrite, "");
+        fail_point(Point::FirstStateToWrite, "");
         let write = async {
             match self.state.revisions().revision(revision).await {
                 Ok(bytes) => match self.context.store.put_revision(revision, &bytes).await {
                     Ok(()) => {
-                        pass(Point::FirstRevisionPut, "");
+                        fail_point(Point::FirstRevisionPut, "");
                         self.context.store.create_state(cluster_state).await
                     }
                     Err(error) => CommitResult::Unknown(format!("cannot store the revision: {error}")),
@@ -629,9 +629,9 @@ impl Executor {
 
     /// Replaces the cluster state.
     pub(crate) async fn commit(&self, id: EffectId, base: StateVersion, cluster_state: &ClusterState) -> Event {
-        pass(Point::StateToWrite, cluster_state.lease.word());
+        fail_point(Point::StateToWrite, cluster_state.lease.word());
         let result = self.committed(self.context.store.update_state(base, cluster_state)).await;
-        pass(Point::StateConfirmed, cluster_state.lease.word());
+        fail_point(Point::StateConfirmed, cluster_state.lease.word());
         Event::Committed(id, result)
     }
 
@@ -655,11 +655,11 @@ impl Executor {
             let lease_guard = *self.lease_guard.lock().unwrap_or_else(PoisonError::into_inner);
             let admitted = lease_guard.admit(&call, &self.policy, self.context.clock.now());
             if admitted.is_ok() {
-                pass(Point::CallAdmitted, call.action.verb());
+                fail_point(Point::CallAdmitted, call.action.verb());
             }
             admitted.map_err(|refusal| refusal.to_string())
         };
-        pass(Point::CallToSend, call.action.verb());
+        fail_point(Point::CallToSend, call.action.verb());
         let time_limit = self.time_limit();
         // Before the lease guard is asked, which must be last.
         let call = match self.with_join_ticket(&call).await {
@@ -680,7 +680,7 @@ impl Executor {
                 .unwrap_or_else(|_| Outcome::Unknown(timeout_message("the provider", time_limit)))
         };
         let outcome = logged(&call, send).await;
-        pass(Point::CallAnswered, call.action.verb());
+        fail_point(Point::CallAnswered, call.action.verb());
         Event::Called(call.id, outcome)
     }
 
@@ -695,7 +695,7 @@ impl Executor {
             .await
             .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
             .map_err(|why| format!("cannot create its join ticket: {why}"))?;
-        pass(Point::TicketCreated, call.action.verb());
+        fail_point(Point::TicketCreated, call.action.verb());
         Ok(entry.map(|entry| {
             let mut request = MachineRequest::clone(request);
             request.boot.join = Some(Box::new(entry));
@@ -705,23 +705,23 @@ impl Executor {
 
     /// Stops the Docker Engine of this machine.
     pub(crate) async fn stop_engine(&self, id: EffectId) -> Event {
-        pass(Point::EngineToStop, "");
+        fail_point(Point::EngineToStop, "");
         let time_limit = self.time_limit();
         let stopped = timeout(time_limit, self.context.swarm.stop_local_engine())
             .await
             .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
-        pass(Point::EngineStopped, "");
+        fail_point(Point::EngineStopped, "");
         Event::EngineStopped(id, stopped)
     }
 
     /// Starts the Docker Engine of this machine, if it does not run.
     pub(crate) async fn start_engine(&self, id: EffectId) -> Event {
-        pass(Point::EngineToStart, "");
+        fail_point(Point::EngineToStart, "");
         let time_limit = self.time_limit();
         let started = timeout(time_limit, self.context.swarm.start_local_engine())
             .await
             .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
-        pass(Point::EngineStarted, "");
+        fail_point(Point::EngineStarted, "");
         Event::EngineStarted(id, started)
     }
 }

@@ -13,7 +13,8 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use kit_graph::sha256_hex;
 use kit_model::{
-    ClusterState, CommitResult, MAX_STATE_BYTES, RevisionId, SpecStore, StateError, StateVersion, StoreError, Versioned,
+    ClusterState, CommitResult, MAX_STATE_BYTES, RevisionId, StateError, StateStore, StateVersion, StoreError,
+    Versioned,
 };
 
 use crate::file_lock::FileLock;
@@ -162,7 +163,7 @@ impl FileStore {
 }
 
 #[async_trait]
-impl SpecStore for FileStore {
+impl StateStore for FileStore {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         self.read_state()
     }

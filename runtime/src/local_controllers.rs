@@ -1,4 +1,4 @@
-//! Controllers of several members in one process, for simulated machines.
+//! Controllers of this process: one on a manager, or one for each simulated manager.
 
 use std::collections::BTreeSet;
 use std::io;

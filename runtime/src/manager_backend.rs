@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use kit_graph::{ClusterKey, Graph, Secrets};
 use kit_model::{
     Address, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterUid, Inventory, LeaderDetector, Leadership,
-    Now, Outcome, Policy, Provider, ProviderError, RevisionId, Spec, SpecStore as _, StoreError,
+    Now, Outcome, Policy, Provider, ProviderError, RevisionId, Spec, StateStore as _, StoreError,
 };
 use kit_swarm::{Engine, ManagerEngine};
 
@@ -227,7 +227,7 @@ impl ManagerBackend {
 
 fn managers_of(graph: &Graph) -> BTreeMap<IpAddr, Address> {
     let Ok(spec) = Spec::from_graph(graph) else { return BTreeMap::new() };
-    let managers = spec.leader_group().into_iter().flat_map(|group| &group.members);
+    let managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
     managers.filter_map(|address| Some((spec.members.get(address)?.ip?, address.clone()))).collect()
 }
 

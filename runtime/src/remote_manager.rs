@@ -5,7 +5,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use kit_model::{
     Address, Admission, Call, ClusterState, ClusterUid, CommitResult, LeaderDetector, Leadership, MachineState,
-    Outcome, Provider, ProviderError, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl, SwarmView,
+    Outcome, Provider, ProviderError, RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmView,
     Versioned,
 };
 use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
@@ -118,7 +118,7 @@ impl<M: RemoteManager> SwarmControl for Connected<M> {
 }
 
 #[async_trait]
-impl<M: RemoteManager> SpecStore for Connected<M> {
+impl<M: RemoteManager> StateStore for Connected<M> {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         match self.0.manager().await {
             Ok(manager) => manager.cluster_state().await,

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_graph::Graph;
-use kit_model::{Address, BootDocument, BootReport, MachineState, Now, Policy, Provider, SpecStore as _};
+use kit_model::{Address, BootDocument, BootReport, MachineState, Now, Policy, Provider, StateStore as _};
 use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
 
 use crate::backend::ClusterBackend;

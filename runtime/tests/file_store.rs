@@ -1,7 +1,7 @@
 //! The store in a directory keeps the contract of stores.
 
 use kit_conformance::StoreWorld;
-use kit_model::SpecStore;
+use kit_model::StateStore;
 use kit_runtime::FileStore;
 use tempfile::TempDir;
 
@@ -18,7 +18,7 @@ impl InDirectory {
 }
 
 impl StoreWorld for InDirectory {
-    fn store(&self) -> &dyn SpecStore {
+    fn store(&self) -> &dyn StateStore {
         &self.store
     }
 }

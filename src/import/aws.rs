@@ -69,7 +69,7 @@ impl Aws {
                 return Err(failure(format!("{address} cannot be both {other} and {id}")));
             }
         }
-        let operator = self.cluster_args.make(&graph)?;
+        let operator = self.cluster_args.create_operator(&graph)?;
         let is_resource = |address: &Address| spec.resources.iter().any(|resource| resource.address == *address);
         let of_machines: Vec<&Address> = wanted.keys().filter(|address| !is_resource(address)).collect();
         block_on(async {

@@ -1,15 +1,15 @@
-//! Tests of a [`SpecStore`].
+//! Tests of a [`StateStore`].
 
 use futures_util::future::join;
 use kit_graph::sha256_hex;
 use kit_model::{
-    ClusterState, CommitResult, MAX_STATE_BYTES, RevisionId, SpecStore, StateVersion, StoreError, Versioned,
+    ClusterState, CommitResult, MAX_STATE_BYTES, RevisionId, StateStore, StateVersion, StoreError, Versioned,
 };
 
 /// New store for one test.
 pub trait StoreWorld: Send + Sync {
     /// The store.
-    fn store(&self) -> &dyn SpecStore;
+    fn store(&self) -> &dyn StateStore;
 }
 
 /// Size that every store refuses.
@@ -28,7 +28,7 @@ fn committed(result: &CommitResult) -> StateVersion {
     }
 }
 
-async fn read(store: &dyn SpecStore) -> Versioned<ClusterState> {
+async fn read(store: &dyn StateStore) -> Versioned<ClusterState> {
     store.cluster_state().await.expect("readable").expect("a cluster state")
 }
 

@@ -1,16 +1,16 @@
-//! Tests of a Swarm: [`LeaderDetector`], [`SwarmControl`] and its [`SpecStore`].
+//! Tests of a Swarm: [`LeaderDetector`], [`SwarmControl`] and its [`StateStore`].
 
 use async_trait::async_trait;
 use kit_model::{
     Action, Address, Authority, Availability, Call, CallId, ClusterState, CommitResult, Epoch, LeaderDetector,
-    Leadership, Node, NodeRole, NodeState, Outcome, SpecStore, SwarmControl, Versioned,
+    Leadership, Node, NodeRole, NodeState, Outcome, StateStore, SwarmControl, Versioned,
 };
 
 /// Swarm for one test: three managers and a worker, all ready, with a cluster state.
 #[async_trait]
 pub trait SwarmWorld: Send + Sync {
     /// Connection to a manager.
-    type ManagerConnection: LeaderDetector + SwarmControl + SpecStore;
+    type ManagerConnection: LeaderDetector + SwarmControl + StateStore;
     /// Returns the three managers.
     fn managers(&self) -> &[(Address, Self::ManagerConnection)];
     /// Terminates the machine of a manager.

@@ -11,7 +11,7 @@ use async_trait::async_trait;
 use cluster::{TestCluster, member};
 use kit_conformance::{CloudWorld, StoreWorld, SwarmWorld};
 use kit_graph::{Instance, Properties, Value};
-use kit_model::{Address, ClusterUid, Provider, SpecStore};
+use kit_model::{Address, ClusterUid, Provider, StateStore};
 use kit_sim::{CloudFault, SimClock, SimFile, SimMember, SimProvider, SimSettings};
 use tempfile::TempDir;
 
@@ -67,7 +67,7 @@ impl Simulated {
 }
 
 impl StoreWorld for Simulated {
-    fn store(&self) -> &dyn SpecStore {
+    fn store(&self) -> &dyn StateStore {
         &self.managers[0].1
     }
 }

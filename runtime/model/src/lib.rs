@@ -55,5 +55,5 @@ pub use swarm::{
 };
 pub use ticket::{CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey};
 pub use traits::{
-    Admission, LeaderDetector, NewHost, Provider, ProviderError, SpecStore, StepLog, SwarmControl, VOLUME,
+    Admission, LeaderDetector, NewHost, Provider, ProviderError, StateStore, StepLog, SwarmControl, VOLUME,
 };

@@ -317,14 +317,14 @@ impl Spec {
 
     /// Returns the group of managers.
     #[must_use]
-    pub fn leader_group(&self) -> Option<&GroupSpec> {
+    pub fn manager_group(&self) -> Option<&GroupSpec> {
         self.leader.as_ref().and_then(|name| self.groups.get(name))
     }
 
     /// Returns the fixed IP addresses of the managers, in the order of the file.
     #[must_use]
     pub fn manager_ips(&self) -> Vec<IpAddr> {
-        self.leader_group()
+        self.manager_group()
             .map(|group| group.members.iter().filter_map(|address| self.members.get(address)?.ip).collect())
             .unwrap_or_default()
     }
@@ -347,7 +347,7 @@ impl Spec {
     /// Returns the first manager, which initializes the Swarm.
     #[must_use]
     pub fn seed(&self) -> Option<&MemberSpec> {
-        self.leader_group().and_then(|group| group.members.first()).and_then(|address| self.members.get(address))
+        self.manager_group().and_then(|group| group.members.first()).and_then(|address| self.members.get(address))
     }
 
     /// Returns true if the member has a volume.

@@ -170,7 +170,7 @@ pub trait SwarmControl: Send + Sync {
 /// - After [`CommitResult::Committed`], every later read through the same leader returns the new state.
 /// - After [`CommitResult::Unknown`], the write may be committed now, later or never.
 #[async_trait]
-pub trait SpecStore: Send + Sync {
+pub trait StateStore: Send + Sync {
     /// Reads the cluster state.
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError>;
 

@@ -317,7 +317,7 @@ pub fn order(
     if spec.content_of(address).is_none() && snapshot.and(spec.volume(address)).is_none() {
         return Err(ChangeRefused::NoSuchAddress { address: address.clone() });
     }
-    let is_only_manager = spec.leader_group().is_some_and(|group| group.members.as_slice() == [address.clone()]);
+    let is_only_manager = spec.manager_group().is_some_and(|group| group.members.as_slice() == [address.clone()]);
     let why = match snapshot {
         _ if is_only_manager => {
             Some("it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`")

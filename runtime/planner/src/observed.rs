@@ -325,7 +325,7 @@ impl Specs {
     /// Returns the revision with the most managers for which `votes` returns true, if any has one.
     pub(crate) fn with_voters(&self, votes: impl Fn(&Address) -> bool) -> Option<&Arc<Spec>> {
         let count =
-            |spec: &Spec| spec.leader_group().map_or(0, |group| group.members.iter().filter(|it| votes(it)).count());
+            |spec: &Spec| spec.manager_group().map_or(0, |group| group.members.iter().filter(|it| votes(it)).count());
         self.loaded.values().filter(|spec| count(spec) > 0).max_by_key(|spec| count(spec))
     }
 
@@ -346,7 +346,7 @@ impl Specs {
     /// Returns the revisions that were replaced before all their managers ran. Only one of them may have a manager that still votes,
     /// which a quorum recovery needs.
     fn unfinished<'a>(&self, state: &'a ClusterState) -> impl Iterator<Item = &'a RevisionId> {
-        let leaders = self.get(&state.revision).and_then(|spec| spec.leader_group());
+        let leaders = self.get(&state.revision).and_then(|spec| spec.manager_group());
         let good = leaders.and_then(|group| state.last_good.get(&group.name));
         let is_unfinished = leaders.is_some() && good != Some(&state.revision);
         state.history.iter().take_while(move |revision| is_unfinished && good != Some(revision))

@@ -58,7 +58,7 @@ pub fn bootstrap(spec: &Spec, uid: &ClusterUid, inventory: &Inventory, retries: 
     // Without a network, an unmanaged resource with a member's IP address is in another one.
     let has_network = is_ready;
     let Some(seed) = spec.seed() else { return plan };
-    let managers = spec.leader_group().into_iter().flat_map(|group| &group.members);
+    let managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
     for member in managers.filter_map(|address| spec.members.get(address)) {
         is_ready &= add(&mut plan, &member.address, volume_step(uid, inventory, member, retries, now));
     }
@@ -316,7 +316,7 @@ fn recover_after(
     retries.note_created(|address, token| observed.created_with(address, token));
     let is_missing = |member: &MemberSpec| observed.member(&member.address).live().next().is_none();
     let is_formed = |member: &MemberSpec| observed.member(&member.address).volume().is_some_and(|volume| volume.formed);
-    let managers = spec.leader_group().into_iter().flat_map(|group| &group.members);
+    let managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
     let mut managers: Vec<&MemberSpec> = managers.filter_map(|address| spec.members.get(address)).collect();
     // Existing machines first.
     managers.sort_by_key(|member| is_missing(member));
@@ -376,7 +376,7 @@ pub fn outage(
     retries: &mut RetryTracker,
     now: Now,
 ) -> Option<Plan> {
-    let [address] = spec.leader_group()?.members.as_slice() else { return None };
+    let [address] = spec.manager_group()?.members.as_slice() else { return None };
     let pending = &state.operations.get(address)?.pending_termination;
     let is_approved = state.approvals.contains(&Approval::Outage(address.clone()));
     if pending.is_empty() || state.destroying || state.paused.is_some() || !is_approved {

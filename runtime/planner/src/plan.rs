@@ -71,7 +71,7 @@ struct PlanInput<'a> {
 /// Plan under construction.
 struct Planner<'s> {
     input: &'s PlanInput<'s>,
-    update: StateUpdate,
+    next_state: StateUpdate,
     steps: Vec<Step>,
     blocked: Vec<BlockedCondition>,
     transfer_leadership: Option<Address>,
@@ -145,7 +145,7 @@ pub fn plan(
     planner.reset_old_failures();
     planner.withdraw_unused_approvals();
     planner.demote_stale_voters();
-    if let Some(managers) = spec.leader_group() {
+    if let Some(managers) = spec.manager_group() {
         planner.repair_members(managers);
         planner.update_managers(managers);
     }
@@ -246,7 +246,7 @@ impl<'s> Planner<'s> {
     fn new(input: &'s PlanInput<'s>) -> Self {
         Self {
             input,
-            update: StateUpdate::new(input.state, input.now.wall_ms),
+            next_state: StateUpdate::new(input.state, input.now.wall_ms),
             steps: Vec::new(),
             blocked: Vec::new(),
             transfer_leadership: None,
@@ -268,10 +268,10 @@ impl<'s> Planner<'s> {
     /// Counts creations that the provider refused as failures.
     fn count_refused_requests(&mut self) {
         for (address, why) in self.input.reconcile_state.refused() {
-            if self.update.operation(address).is_ok() {
-                self.update.fail(address, why);
+            if self.next_state.operation(address).is_ok() {
+                self.next_state.fail(address, why);
                 if self.check_failures(address).is_err() {
-                    self.update.end(address);
+                    self.next_state.end(address);
                 }
             }
         }
@@ -284,7 +284,7 @@ impl<'s> Planner<'s> {
             let healthy_ms = input.reconcile_state.healthy_for(address, input.now);
             let is_removed = input.spec.content_of(address).is_none() && input.state.intent(address).is_none();
             if is_removed || healthy_ms >= input.policy.reset_failures_ms {
-                self.update.reset_failures(address);
+                self.next_state.reset_failures(address);
             }
         }
     }
@@ -308,7 +308,7 @@ impl<'s> Planner<'s> {
                 Approval::Outage(_) => false,
             };
             if is_unused {
-                self.update.withdraw(approval);
+                self.next_state.withdraw(approval);
             }
         }
     }
@@ -338,17 +338,17 @@ impl<'s> Planner<'s> {
         let removed: BTreeSet<&str> =
             input.observed.removed.iter().filter(|it| has_vote(it)).map(|it| it.group()).collect();
         if !input.state.ended.is_empty() && input.reconcile_state.absent().next().is_none() {
-            self.update.forget_destroyed();
+            self.next_state.forget_destroyed();
         }
-        self.update.retain_groups(|name| input.spec.groups.contains_key(name));
+        self.next_state.retain_groups(|name| input.spec.groups.contains_key(name));
         for group in input.spec.groups.values().filter(|group| !removed.contains(group.name.as_str())) {
-            let state = self.update.state();
+            let state = self.next_state.state();
             let is_busy = state.operations.keys().any(|address| address.group() == group.name)
                 || state.batches.iter().any(|batch| batch.group == group.name)
                 || state.stopped_updates.contains_key(&group.name);
             let is_recorded = state.last_good.get(&group.name) == Some(&input.state.revision);
             if !is_recorded && !is_busy && input.inventory.complete && group.addresses().all(|it| is_running(&it)) {
-                self.update.set_last_good(&group.name, &input.state.revision);
+                self.next_state.set_last_good(&group.name, &input.state.revision);
             }
         }
     }
@@ -364,7 +364,7 @@ impl<'s> Planner<'s> {
         let voters = &self.input.voters;
         let stopped = u32::try_from(self.stopped_managers.len()).unwrap_or(u32::MAX);
         Plan {
-            cluster_state: self.update.finish(self.input.state),
+            cluster_state: self.next_state.finish(self.input.state),
             steps: self.steps,
             blocked: self.blocked,
             transfer_leadership: self.transfer_leadership,
@@ -373,7 +373,7 @@ impl<'s> Planner<'s> {
                 majority: voters.majority(),
                 healthy_before: voters.healthy(),
                 healthy_during: voters.healthy().saturating_sub(stopped),
-                healthy_after: self.input.spec.leader_group().map_or(0, |group| group.count),
+                healthy_after: self.input.spec.manager_group().map_or(0, |group| group.count),
             },
         }
     }
@@ -396,7 +396,7 @@ impl<'s> Planner<'s> {
     ///
     /// # Errors
     /// While an earlier identical request may still take effect, and when the plan has as many requests as fit into one lease.
-    fn send(&mut self, address: &Address, action: Action, why: impl Into<String>) -> StepResult {
+    fn add_step(&mut self, address: &Address, action: Action, why: impl Into<String>) -> StepResult {
         let input = self.input;
         if self.steps.len() >= input.policy.max_requests {
             return Err(Condition::TooManyOperations);
@@ -409,10 +409,10 @@ impl<'s> Planner<'s> {
 
     /// Makes sure that the cluster state has an operation for `address`.
     fn start(&mut self, address: &Address, kind: OperationKind, revision: &RevisionId, reserved: usize) -> StepResult {
-        if self.update.state().intent(address).is_some() {
+        if self.next_state.state().intent(address).is_some() {
             return Ok(());
         }
-        self.update.start(address, kind, revision, reserved, self.input.policy)
+        self.next_state.start(address, kind, revision, reserved, self.input.policy)
     }
 
     /// Makes sure that the cluster state has an operation for the repair of `address`.
@@ -423,17 +423,17 @@ impl<'s> Planner<'s> {
     /// Ends the operation of `address`, unless this plan has a request for it.
     fn end(&mut self, address: &Address) {
         if !self.steps.iter().any(|step| step.address == *address) {
-            self.update.end(address);
+            self.next_state.end(address);
         }
     }
 
     /// Checks that replacements of `address` are not paused after failures.
     fn check_failures(&self, address: &Address) -> StepResult {
-        let (failures, last) = match self.update.state().failures.get(address) {
+        let (failures, last) = match self.next_state.state().failures.get(address) {
             Some(failures) if failures.count >= self.input.policy.max_failures => {
                 (failures.count, failures.last.clone())
             }
-            None if address.slot().is_some() && self.update.failed_slots(address.group()) >= MAX_FAILED_SLOTS => {
+            None if address.slot().is_some() && self.next_state.failed_slots(address.group()) >= MAX_FAILED_SLOTS => {
                 (0, format!("{MAX_FAILED_SLOTS} other nodes of the group failed"))
             }
             _ => return Ok(()),
@@ -443,7 +443,7 @@ impl<'s> Planner<'s> {
 
     /// True if an operator approved it, and this plan has not used the approval yet.
     fn is_approved(&self, approval: &Approval) -> bool {
-        self.update.state().approvals.contains(approval)
+        self.next_state.state().approvals.contains(approval)
     }
 
     /// Revision for a new machine of `address`: the last good one while an update is stopped, or while it runs and the lost machine

@@ -33,7 +33,7 @@ pub struct Reconciler {
     first_revision: Option<RevisionId>,
     next_effect: u64,
     next_call: u64,
-    seen: Option<SeenState>,
+    last_state: Option<SeenState>,
     specs: Specs,
     loading: BTreeMap<EffectId, RevisionId>,
     /// A revision that could not be loaded, the error, and the time of the next attempt.
@@ -123,7 +123,7 @@ impl Reconciler {
             first_revision: None,
             next_effect: 1,
             next_call: 1,
-            seen: None,
+            last_state: None,
             specs: Specs::new(),
             loading: BTreeMap::new(),
             unloadable: None,
@@ -159,7 +159,7 @@ impl Reconciler {
     /// Restores the cluster state that is cached on the state volume. Only quorum recovery uses it.
     pub fn restore(&mut self, state: Versioned<ClusterState>, spec: Arc<Spec>, now: Now) {
         self.specs.insert(spec);
-        self.seen.get_or_insert(SeenState { state, first_ms: now.boot_ms });
+        self.last_state.get_or_insert(SeenState { state, first_ms: now.boot_ms });
     }
 
     /// The requests that may be sent now. The driver reads it after each [`Self::handle`].
@@ -189,7 +189,7 @@ impl Reconciler {
     /// The last cluster state, for the cache on the state volume.
     #[must_use]
     pub fn cluster_state(&self) -> Option<&Versioned<ClusterState>> {
-        self.seen.as_ref().map(|seen| &seen.state)
+        self.last_state.as_ref().map(|seen| &seen.state)
     }
 
     /// Processes an event and returns the effects to execute.
@@ -200,14 +200,14 @@ impl Reconciler {
             Event::Tick | Event::EngineStarted(_, Ok(())) => {}
             Event::Observed(id, observation) => {
                 if self.observing.take_if(|observing| observing.id == id).is_some() {
-                    self.observed(*observation, now, &mut out);
+                    self.on_observation(*observation, now, &mut out);
                 }
             }
-            Event::Revision(id, revision, answer) => self.revision_loaded(id, revision, answer, now, &mut out),
-            Event::Committed(id, result) => self.committed(id, result, now, &mut out),
-            Event::Called(id, outcome) => self.answered(id, &outcome, now, &mut out),
-            Event::HookAnswered(id, value) => self.hook_answered(id, value, now),
-            Event::EngineStopped(id, answer) => self.engine_stopped(id, answer, now, &mut out),
+            Event::Revision(id, revision, answer) => self.on_revision(id, revision, answer, now, &mut out),
+            Event::Committed(id, result) => self.on_write_result(id, result, now, &mut out),
+            Event::Called(id, outcome) => self.on_call_result(id, &outcome, now, &mut out),
+            Event::HookAnswered(id, value) => self.on_hook_result(id, value, now),
+            Event::EngineStopped(id, answer) => self.on_engine_stopped(id, answer, now, &mut out),
             Event::EngineStarted(_, Err(why)) => {
                 let text = format!("cannot start the local Docker Engine: {why}");
                 out.push(report(Level::Warn, "engine-started", None, text));
@@ -235,14 +235,14 @@ impl Reconciler {
         let is_lost = |effect: &Pending| now.since(effect.started_ms) >= timeout_ms;
         self.observing.take_if(|observing| is_lost(observing));
         if let Some(id) = self.writing.as_ref().filter(|writing| is_lost(&writing.effect)).map(|it| it.effect.id) {
-            self.committed(id, CommitResult::Unknown("no answer".to_owned()), now, out);
+            self.on_write_result(id, CommitResult::Unknown("no answer".to_owned()), now, out);
         }
         let lost = self.requests.iter().filter(|requests| now.boot_ms >= requests.timeout_ms);
         for id in lost.flat_map(|requests| requests.calls.keys().copied()).collect::<Vec<_>>() {
-            self.answered(id, &Outcome::Unknown("no answer".to_owned()), now, out);
+            self.on_call_result(id, &Outcome::Unknown("no answer".to_owned()), now, out);
         }
         if let Some(id) = self.stopping_engine.as_ref().filter(|stopping| is_lost(stopping)).map(|it| it.id) {
-            self.engine_stopped(id, Err("no answer".to_owned()), now, out);
+            self.on_engine_stopped(id, Err("no answer".to_owned()), now, out);
         }
     }
 
@@ -340,7 +340,7 @@ const ELECTION_POLL_MS: u64 = 500;
 
 /// Handles observations: checks the leadership, loads missing revisions, waits for the previous lease, and plans.
 impl Reconciler {
-    fn observed(&mut self, mut seen: Observation, now: Now, out: &mut Vec<Effect>) {
+    fn on_observation(&mut self, mut seen: Observation, now: Now, out: &mut Vec<Effect>) {
         if let (Some(Ok(inventory)), Some(Ok(swarm))) = (&seen.inventory, &mut seen.swarm) {
             let services = service_reports(&seen.boot_reports);
             *swarm = Arc::new(SwarmView { services, ..identify_nodes(swarm, inventory) });
@@ -348,7 +348,7 @@ impl Reconciler {
         self.observe_in(self.policy.standby_every_ms, now);
         let former = self.note_state(&seen, now);
         // Only the controller on the leader logs the changes of operators.
-        if let (Some(former), Some(seen), Leadership::Leader) = (&former, &self.seen, &seen.leadership) {
+        if let (Some(former), Some(seen), Leadership::Leader) = (&former, &self.last_state, &seen.leadership) {
             out.extend(operator_changes(&former.state.value, &seen.state.value));
             out.extend(count_changes(&former.state.value, &seen.state.value));
         }
@@ -418,7 +418,7 @@ impl Reconciler {
     /// Stores a new version of the cluster state, and returns the former one.
     fn note_state(&mut self, seen: &Observation, now: Now) -> Option<SeenState> {
         let Ok(Some(state)) = &seen.cluster_state else { return None };
-        if self.seen.as_ref().is_some_and(|known| known.state.version == state.version) {
+        if self.last_state.as_ref().is_some_and(|known| known.state.version == state.version) {
             return None;
         }
         let is_other = state.value.holder.as_ref().is_some_and(|holder| *holder != self.me());
@@ -427,9 +427,9 @@ impl Reconciler {
             self.reconcile_state = Some(ReconcileState::new(now));
         }
         // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again and again.
-        let same = self.seen.as_ref().filter(|known| known.state.value.differs_only_in_tickets(&state.value));
+        let same = self.last_state.as_ref().filter(|known| known.state.value.differs_only_in_tickets(&state.value));
         let first_ms = same.map_or(now.boot_ms, |known| known.first_ms);
-        self.seen.replace(SeenState { state: state.clone(), first_ms })
+        self.last_state.replace(SeenState { state: state.clone(), first_ms })
     }
 
     fn stand_down(&mut self, role: ControllerRole) {
@@ -463,7 +463,7 @@ impl Reconciler {
             let unloadable = self.unloadable.as_ref().map(|(revision, why, _)| format!("{revision}: {why}"));
             return unloadable.map_or(Ok(()), |why| Err(Condition::RevisionUnreadable { why }));
         }
-        let fresh_ms = self.wait_for_lease(&state.value, now)?;
+        let fresh_ms = self.check_previous_lease(&state.value, now)?;
         let (Some(inventory), Some(swarm)) = (&seen.inventory, &seen.swarm) else {
             self.observe_in(0, now);
             return Ok(());
@@ -486,8 +486,8 @@ impl Reconciler {
     }
 
     /// Waits until no earlier leader and no quorum recovery can send requests. Returns the earliest start of a usable observation.
-    fn wait_for_lease(&mut self, state: &ClusterState, now: Now) -> Result<u64, Condition> {
-        let first_ms = self.seen.as_ref().map_or(now.boot_ms, |seen| seen.first_ms);
+    fn check_previous_lease(&mut self, state: &ClusterState, now: Now) -> Result<u64, Condition> {
+        let first_ms = self.last_state.as_ref().map_or(now.boot_ms, |seen| seen.first_ms);
         let is_mine = state.holder.as_ref().is_none_or(|holder| *holder == self.me());
         let is_open = !is_mine && state.lease == LeaseState::Open;
         let lease_ms = if is_open { first_ms.saturating_add(self.policy.takeover_ms) } else { 0 };
@@ -516,16 +516,16 @@ impl Reconciler {
         let (specs, me) = (&self.specs, &self.identity);
         let planned = plan(specs, inventory, swarm, &state.value, timers, &self.policy, me, now);
         self.report_conditions(planned.blocked.clone(), out);
-        self.commit(state, planned, now, out);
+        self.commit_and_lease(state, planned, now, out);
     }
 
     /// Remembers terminated managers for a quorum recovery.
     fn note_dead_managers(&mut self) {
-        let (Some(inventory), Some(seen)) = (&self.last.inventory, &self.seen) else { return };
+        let (Some(inventory), Some(seen)) = (&self.last.inventory, &self.last_state) else { return };
         let Some(spec) = self.specs.get(&seen.state.value.revision) else { return };
         let swarm = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, &swarm);
-        for address in spec.leader_group().into_iter().flat_map(|group| &group.members) {
+        for address in spec.manager_group().into_iter().flat_map(|group| &group.members) {
             let member = observed.member(address);
             if member.live().next().is_some() {
                 self.dead.remove(address);
@@ -545,7 +545,7 @@ impl Reconciler {
                 return Ok(());
             }
         };
-        if self.seen.is_some() || crate::is_formed(inventory) {
+        if self.last_state.is_some() || crate::is_formed(inventory) {
             return Err(Condition::StoreLost);
         }
         if !inventory.complete {
@@ -567,7 +567,7 @@ impl Reconciler {
 
     /// Loads revisions that are needed. Returns true if some are missing.
     fn load_missing(&mut self, now: Now, out: &mut Vec<Effect>) -> bool {
-        let Some(seen) = &self.seen else { return false };
+        let Some(seen) = &self.last_state else { return false };
         self.specs.retain(&seen.state.value);
         let missing = self.specs.missing(&seen.state.value);
         self.unloadable.take_if(|(revision, ..)| !missing.contains(revision));
@@ -584,7 +584,7 @@ impl Reconciler {
         !missing.is_empty()
     }
 
-    fn revision_loaded(
+    fn on_revision(
         &mut self,
         id: EffectId,
         revision: RevisionId,
@@ -645,7 +645,7 @@ fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
 /// From a plan to its results: commits the cluster state, sends the requests under its lease, and handles their answers.
 impl Reconciler {
     /// Commits the changes of a plan. Without requests and changes, nothing is written.
-    fn commit(&mut self, state: Versioned<ClusterState>, plan: Plan, now: Now, out: &mut Vec<Effect>) {
+    fn commit_and_lease(&mut self, state: Versioned<ClusterState>, plan: Plan, now: Now, out: &mut Vec<Effect>) {
         let Versioned { version, value: state } = state;
         let is_busy = !state.operations.is_empty() || !state.batches.is_empty();
         let changes = plan.cluster_state.is_some();
@@ -691,14 +691,14 @@ impl Reconciler {
     /// does not have to wait.
     fn closes_lease(&self, state: &ClusterState, is_busy: bool, now: Now) -> bool {
         let is_halted = state.destroying || state.paused.is_some();
-        let is_expired = self.seen.as_ref().is_none_or(|seen| now.since(seen.first_ms) >= self.policy.lease_ms);
+        let is_expired = self.last_state.as_ref().is_none_or(|seen| now.since(seen.first_ms) >= self.policy.lease_ms);
         state.holder.as_ref() == Some(&self.me())
             && state.lease == LeaseState::Open
             && !is_halted
             && (!is_busy || is_expired)
     }
 
-    fn committed(&mut self, id: EffectId, result: CommitResult, now: Now, out: &mut Vec<Effect>) {
+    fn on_write_result(&mut self, id: EffectId, result: CommitResult, now: Now, out: &mut Vec<Effect>) {
         let Some(writing) = self.writing.take_if(|writing| writing.effect.id == id) else { return };
         self.settled_ms = now.boot_ms;
         self.observe_in(0, now);
@@ -723,8 +723,8 @@ impl Reconciler {
         self.unknown_writes = 0;
         let epoch = writing.state.epoch;
         let state = Versioned { version, value: *writing.state };
-        out.extend(self.seen.iter().flat_map(|seen| count_changes(&seen.state.value, &state.value)));
-        self.seen = Some(SeenState { state, first_ms: now.boot_ms });
+        out.extend(self.last_state.iter().flat_map(|seen| count_changes(&seen.state.value, &state.value)));
+        self.last_state = Some(SeenState { state, first_ms: now.boot_ms });
         if let Some(reconcile_state) = &mut self.reconcile_state {
             reconcile_state.forget_refused();
         }
@@ -793,7 +793,7 @@ impl Reconciler {
     }
 
     /// Handles the result of a request.
-    fn answered(&mut self, id: CallId, outcome: &Outcome, now: Now, out: &mut Vec<Effect>) {
+    fn on_call_result(&mut self, id: CallId, outcome: &Outcome, now: Now, out: &mut Vec<Effect>) {
         let Some(requests) = &mut self.requests else { return };
         let Some(call) = requests.calls.remove(&id) else { return };
         let verb = call.action.verb();
@@ -820,7 +820,7 @@ impl Reconciler {
         }
     }
 
-    fn engine_stopped(&mut self, id: EffectId, answer: Result<(), String>, now: Now, out: &mut Vec<Effect>) {
+    fn on_engine_stopped(&mut self, id: EffectId, answer: Result<(), String>, now: Now, out: &mut Vec<Effect>) {
         if self.stopping_engine.take_if(|stopping| stopping.id == id).is_none() {
             return;
         }

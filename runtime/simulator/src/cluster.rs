@@ -89,7 +89,7 @@ impl SimulatedCluster {
         let substituted = !graph.cluster.provider.kind.starts_with("sim.");
         let graph = if substituted { with_simulated_provider(graph) } else { graph };
         let spec = Spec::from_graph(&graph).map_err(|error| SimulatedClusterError::Spec(error.to_string()))?;
-        if spec.leader_group().is_none_or(|group| group.members.is_empty()) {
+        if spec.manager_group().is_none_or(|group| group.members.is_empty()) {
             return Err(SimulatedClusterError::NoLeader);
         }
         let mut cluster = Self { graph: Arc::new(graph), spec: Arc::new(spec), substituted, watched: Arc::from([]) };
@@ -214,7 +214,7 @@ impl SimulatedCluster {
 
     /// Managers, in the order of the file.
     pub(crate) fn managers(&self) -> &[Address] {
-        self.spec.leader_group().map_or(&[], |group| &group.members)
+        self.spec.manager_group().map_or(&[], |group| &group.members)
     }
 
     /// Members and slots that are checked in each listing.

@@ -10,7 +10,7 @@ use kit_graph::{Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Populat
 use kit_model::{
     Admission, Attachment, Availability, BootDocument, BootReport, Call, Claim, ClusterClaim, ClusterState, ClusterUid,
     CommitResult, Generation, Inventory, LeaderDetector, Leadership, Machine, MachineState, Node, NodeState, Nonce,
-    Now, Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, SpecStore, StateVersion, StoreError,
+    Now, Operation, Outcome, OwnershipTags, Provider, ProviderError, RevisionId, StateStore, StateVersion, StoreError,
     SwarmControl, SwarmPin, SwarmView, Ticket, Token, Versioned, Volume, VolumeId, VolumeState,
 };
 use tokio::task::JoinHandle;
@@ -116,7 +116,7 @@ impl Provider for World {
 }
 
 #[async_trait]
-impl SpecStore for World {
+impl StateStore for World {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         if self.state_is_unreadable.load(Ordering::SeqCst) {
             return Err(StoreError::Unavailable("a test".to_owned()));

@@ -15,7 +15,7 @@ use kit_planner::{
     JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
     service_reports, tokens_rotated, tokens_to_rotate,
 };
-use kit_swarm::failpoints::{Point, pass};
+use kit_swarm::failpoints::{Point, fail_point};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
@@ -313,10 +313,10 @@ impl JoinWorker {
             if after == before {
                 return Ok(found);
             }
-            pass(Point::RedemptionToWrite, "");
+            fail_point(Point::RedemptionToWrite, "");
             match self.context.store.update_state(version, &after).await {
                 CommitResult::Committed(_) => {
-                    pass(Point::RedemptionWritten, "");
+                    fail_point(Point::RedemptionWritten, "");
                     return Ok(found);
                 }
                 CommitResult::Stale => {}
@@ -460,7 +460,7 @@ impl JoinWorker {
             return Ok(());
         }
         self.tokens.change(&roles).await?;
-        pass(Point::TokensChanged, &names_of(&roles));
+        fail_point(Point::TokensChanged, &names_of(&roles));
         match self.context.store.update_state(version, &tokens_rotated(&cluster_state, &roles)).await {
             CommitResult::Committed(_) => {
                 let what = format!("rotated the Swarm's join tokens for {}", names_of(&roles));

@@ -14,7 +14,7 @@ use kit_model::{
     Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, SnapshotId, Spec, Step,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
-use kit_swarm::failpoints::{Point, pass};
+use kit_swarm::failpoints::{Point, fail_point};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::author::author;
@@ -209,7 +209,7 @@ impl Operator {
         let admission = || {
             let admitted = lease_guard.admit(&call, &policy, self.backend.clock_now());
             if admitted.is_ok() {
-                pass(Point::OperatorCallAdmitted, call.action.verb());
+                fail_point(Point::OperatorCallAdmitted, call.action.verb());
             }
             admitted.map_err(|refusal| refusal.to_string())
         };
@@ -221,7 +221,7 @@ impl Operator {
                 .unwrap_or_else(|_| Outcome::Unknown("the provider did not answer in time".to_owned()))
         };
         let outcome = logged(&call, send).await;
-        pass(Point::OperatorCallAnswered, call.action.verb());
+        fail_point(Point::OperatorCallAnswered, call.action.verb());
         attempts.answered(&call, &outcome, self.backend.clock_now(), &policy);
         if let Some(failure) = describe_failure(&outcome) {
             progress.step(&format!("{}: {}: {failure}", step.address, step.action.verb()));
@@ -283,7 +283,7 @@ impl Revision {
     ///
     /// # Errors
     /// If that part cannot be applied.
-    pub fn of_leaders(&self) -> Result<Self, OperatorError> {
+    pub fn managers_only(&self) -> Result<Self, OperatorError> {
         let mut graph =
             Graph::from_bytes(&self.bytes).map_err(|error| unreadable(&self.spec.revision, &error.to_string()))?;
         graph.groups.retain(|group| self.spec.leader.as_ref() == Some(&group.name));

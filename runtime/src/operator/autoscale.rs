@@ -64,7 +64,7 @@ impl ClusterView {
         if next.scaling.is_empty() || !self.remote_controllers {
             return Ok(());
         }
-        let mut managers = spec.leader_group().into_iter().flat_map(|group| &group.members);
+        let mut managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
         let Some(old) = managers.find(|it| self.controllers.get(*it).is_some_and(|it| it.state_format < next.format))
         else {
             return Ok(());

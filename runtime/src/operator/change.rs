@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kit_model::{ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned};
-use kit_swarm::failpoints::{Point, pass};
+use kit_swarm::failpoints::{Point, fail_point};
 use tokio::time::{sleep, timeout};
 
 use super::Operator;
@@ -73,12 +73,12 @@ impl Operator {
             }
             if let (Some((revision, bytes)), false) = (revision, put) {
                 self.put(&reached, revision, bytes).await?;
-                pass(Point::CommitRevisionPut, "");
+                fail_point(Point::CommitRevisionPut, "");
                 put = true;
             }
             match self.write(&reached, base.version, &next).await {
                 CommitResult::Committed(version) => {
-                    pass(Point::CommitWritten, "");
+                    fail_point(Point::CommitWritten, "");
                     let now = Versioned { version, value: next };
                     self.remember(&now, revision.map(|(_, bytes)| bytes)).await;
                     return Ok(Changed { before, now, unchanged: false });

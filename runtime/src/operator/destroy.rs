@@ -262,6 +262,6 @@ fn no_manager_runs(spec: &Spec, inventory: &Inventory) -> bool {
 
 /// Returns the machines of managers that are not terminated.
 fn managers_of<'a>(spec: &'a Spec, inventory: &'a Inventory) -> impl Iterator<Item = &'a Machine> {
-    let members = spec.leader_group().into_iter().flat_map(|group| &group.members);
+    let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
     members.flat_map(|address| inventory.machines_of(address)).filter(|machine| !machine.state.is_terminal())
 }

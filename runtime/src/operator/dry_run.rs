@@ -263,7 +263,7 @@ impl Operator {
         let me = ControllerIdentity { member, boot_id: BootId::from("operator"), uid: Some(cluster_state.uid.clone()) };
         let plan = kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
         let mut shown = shown(new, Some(cluster_state), view.committed().map(Arc::as_ref), inventory, plan);
-        let managers = new.spec.leader_group();
+        let managers = new.spec.manager_group();
         let interrupts = |change: &PlannedChange| {
             matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)
                 && managers.is_some_and(|group| group.name == change.address.group())

@@ -64,7 +64,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<ElectionAbility, OperatorError> {
-        let members = spec.leader_group().into_iter().flat_map(|group| &group.members);
+        let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
         let voters: Vec<&Address> =
             members.filter(|member| inventory.volume_of(member).is_some_and(|volume| volume.formed)).collect();
         let (mut states, mut silent) = (BTreeMap::new(), None);

@@ -89,7 +89,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Option<Vec<Address>>, OperatorError> {
-        let managers = spec.leader_group().map(|group| group.members.as_slice()).unwrap_or_default();
+        let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
         let answering = |inventory: &Inventory| -> Vec<&Address> {
             let has_state = |address: &&Address| inventory.volume_of(address).is_some_and(|volume| volume.formed);
             let is_lost =

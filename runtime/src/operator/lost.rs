@@ -49,7 +49,7 @@ impl Operator {
 
 /// Returns how many managers joined, by the marks of their volumes, and how many of these have a live machine.
 fn joined(spec: &Spec, inventory: &Inventory) -> (usize, usize) {
-    let members = spec.leader_group().into_iter().flat_map(|group| &group.members);
+    let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
     let joined = members.filter(|address| inventory.volume_of(address).is_some_and(|volume| volume.formed));
     let runs = |address: &&Address| inventory.machines_of(address).any(|machine| !machine.state.is_terminal());
     let joined: Vec<&Address> = joined.collect();

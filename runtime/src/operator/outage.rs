@@ -28,7 +28,7 @@ impl Operator {
         time_limit: Duration,
         progress: &dyn Progress,
     ) -> Result<(), OperatorError> {
-        let members = spec.leader_group().map(|group| group.members.as_slice()).unwrap_or_default();
+        let members = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
         let [member] = members else {
             return Err(OperatorError::new(
                 codes::CHANGE_REFUSED,

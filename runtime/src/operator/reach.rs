@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kit_model::{Address, ClusterState, Leadership, Spec, SpecStore, StoreError, Versioned};
+use kit_model::{Address, ClusterState, Leadership, Spec, StateStore, StoreError, Versioned};
 use tokio::time::timeout;
 
 use super::Operator;
@@ -26,7 +26,7 @@ pub struct Reached {
 impl Reached {
     /// Returns the store of this manager.
     #[must_use]
-    pub fn store(&self) -> &Arc<dyn SpecStore> {
+    pub fn store(&self) -> &Arc<dyn StateStore> {
         &self.context.store
     }
 }
@@ -34,7 +34,7 @@ impl Reached {
 /// Returns the members that may be managers: those of the managers' group, and all machines of members.
 pub(crate) fn candidates(spec: Option<&Spec>, inventory: Option<&kit_model::Inventory>) -> Vec<Address> {
     let mut found: Vec<Address> =
-        spec.and_then(Spec::leader_group).map(|group| group.members.clone()).unwrap_or_default();
+        spec.and_then(Spec::manager_group).map(|group| group.members.clone()).unwrap_or_default();
     let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
     for machine in machines {
         let address = &machine.ownership.address;

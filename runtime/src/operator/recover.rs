@@ -192,7 +192,7 @@ impl Operator {
         if !inventory.complete {
             return BTreeSet::new();
         }
-        let members: BTreeSet<&Address> = spec.leader_group().iter().flat_map(|group| &group.members).collect();
+        let members: BTreeSet<&Address> = spec.manager_group().iter().flat_map(|group| &group.members).collect();
         let absent: BTreeSet<Address> = members
             .into_iter()
             .filter(|address| inventory.machines_of(address).all(|machine| machine.state.is_terminal()))
@@ -212,7 +212,7 @@ impl Operator {
 fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
     let present = present_managers(spec, inventory);
     // The tag of its volume shows that a member is a voter.
-    let members = spec.leader_group().into_iter().flat_map(|group| &group.members);
+    let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
     let voters = members.filter(|address| inventory.volume_of(address).is_some_and(|volume| volume.formed)).count();
     let voters = u32::try_from(voters).unwrap_or(u32::MAX);
     (present.len() >= kit_planner::majority(voters) as usize).then(|| present.join(", "))
@@ -220,7 +220,7 @@ fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
 
 /// Returns the managers whose machine runs with its volume, or is in an unknown state.
 fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<String> {
-    spec.leader_group()
+    spec.manager_group()
         .iter()
         .flat_map(|group| &group.members)
         .filter(|address| {

@@ -407,7 +407,7 @@ const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(60);
 
 /// True if an update replaces managers, and the machines of all of them run. After a failure, one does not.
 fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
-    let managers = spec.leader_group().map(|group| group.members.as_slice()).unwrap_or_default();
+    let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
     let machine = |address| inventory.machines_of(address).find(|machine| machine.state == MachineState::Running);
     let machines: Option<Vec<_>> = managers.iter().map(machine).collect();
     machines.is_some_and(|machines| {
@@ -454,7 +454,7 @@ fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address
 /// True if no manager's machine is left of a cluster that was formed, or too few of their hosts answer for a quorum. An incomplete list proves no absence.
 fn needs_recovery(view: &ClusterView, spec: &Spec) -> bool {
     let Ok(inventory) = &view.inventory else { return false };
-    let Some(leaders) = spec.leader_group() else { return false };
+    let Some(leaders) = spec.manager_group() else { return false };
     let is_lost = |address: &&Address| inventory.machines_of(address).any(|it| inventory.is_unreachable(&it.id));
     if view.via.is_err() && leaders.members.iter().filter(is_lost).count() * 2 >= leaders.members.len() {
         return true;

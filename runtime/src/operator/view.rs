@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{
-    Address, ClusterClaim, ClusterState, ClusterUid, Inventory, IpNet, Leadership, Now, Spec, SpecStore as _,
+    Address, ClusterClaim, ClusterState, ClusterUid, Inventory, IpNet, Leadership, Now, Spec, StateStore as _,
     SwarmView, Versioned, overlap,
 };
 use kit_planner::{Specs, identify_nodes};
@@ -268,7 +268,7 @@ impl Operator {
     pub async fn committed_managers(&self) -> Vec<Address> {
         let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Vec::new() };
         let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
-        committed.iter().flat_map(|spec| spec.leader_group()).flat_map(|group| group.members.clone()).collect()
+        committed.iter().flat_map(|spec| spec.manager_group()).flat_map(|group| group.members.clone()).collect()
     }
 
     /// Returns the directories of controllers on this machine.

@@ -83,11 +83,11 @@ points! {
 /// Passes a failpoint. `detail` distinguishes the passes of one point, such as the verb of a call. The process dies here if a test
 /// armed the failpoint.
 #[cfg(debug_assertions)]
-pub fn pass(point: Point, detail: &str) {
-    armed::pass(point, detail);
+pub fn fail_point(point: Point, detail: &str) {
+    armed::fail_point(point, detail);
 }
 
 /// Does nothing in release builds.
 #[cfg(not(debug_assertions))]
 #[inline(always)]
-pub const fn pass(_point: Point, _detail: &str) {}
+pub const fn fail_point(_point: Point, _detail: &str) {}

@@ -17,7 +17,7 @@ use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
     Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState, ClusterUid, CommitResult,
     Generation, IpNet, JoinCredentials, LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId,
-    NodeRole, NodeState, Outcome, Reachability, RevisionId, SpecStore, StateVersion, StoreError, SwarmControl,
+    NodeRole, NodeState, Outcome, Reachability, RevisionId, StateStore, StateVersion, StoreError, SwarmControl,
     SwarmPin, SwarmView, Ticket, TicketKey, Versioned,
 };
 use tokio::sync::Mutex;
@@ -208,7 +208,7 @@ impl SwarmControl for ManagerEngine {
 }
 
 #[async_trait]
-impl SpecStore for ManagerEngine {
+impl StateStore for ManagerEngine {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         cluster_state::read(&self.engine, &self.names).await
     }

@@ -7,7 +7,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
-use kit_swarm::failpoints::{Point, pass};
+use kit_swarm::failpoints::{Point, fail_point};
 
 /// Set in the child process.
 const CHILD: &str = "KIT_TEST_PASSES";
@@ -28,10 +28,10 @@ fn child() {
     if std::env::var_os(CHILD).is_none() {
         return;
     }
-    pass(Point::StateToWrite, "open");
-    pass(Point::CallAdmitted, "create machine");
-    pass(Point::CallAdmitted, "create machine");
-    pass(Point::CallAnswered, "create machine");
+    fail_point(Point::StateToWrite, "open");
+    fail_point(Point::CallAdmitted, "create machine");
+    fail_point(Point::CallAdmitted, "create machine");
+    fail_point(Point::CallAnswered, "create machine");
 }
 
 #[cfg(debug_assertions)]

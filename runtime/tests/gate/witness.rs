@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use kit_conformance::SwarmWorld as _;
 use kit_graph::{Cluster, Graph, Group, Instance, Member, Population, Properties, Value};
-use kit_model::{Address, ClusterState, ClusterUid, CommitResult, Policy, RevisionId, SpecStore as _, StoreError};
+use kit_model::{Address, ClusterState, ClusterUid, CommitResult, Policy, RevisionId, StateStore as _, StoreError};
 use kit_runtime::{Clock as _, SystemClock};
 use kit_swarm::{ManagerEngine, SwarmMembership};
 use tokio::task::JoinSet;

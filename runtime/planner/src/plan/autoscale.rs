@@ -10,7 +10,7 @@ impl<'s> Planner<'s> {
         for group in self.input.spec.groups.values() {
             if let Some(autoscale) = &group.autoscale {
                 let scaling = self.next_scaling(group, autoscale);
-                self.update.set_scaling(&group.name, scaling);
+                self.next_state.set_scaling(&group.name, scaling);
             }
         }
     }
@@ -48,7 +48,7 @@ impl<'s> Planner<'s> {
 
     /// Number of machines that may be removed now: none during another change of the group, else what is left of `max_unavailable`.
     fn removable(&self, group: &GroupSpec) -> u32 {
-        let (observed, state) = (&self.input.observed, self.update.state());
+        let (observed, state) = (&self.input.observed, self.next_state.state());
         let is_left = |address: &&Address| {
             let member = observed.member(address);
             address.group() == group.name && (member.live().next().is_some() || !member.nodes.is_empty())

@@ -31,11 +31,11 @@ impl<'s> Planner<'s> {
             None => return Ok(true),
         };
         if volume.ownership.generation < newest {
-            self.send(&it.address, Action::RetireVolume { volume: volume.id.clone() }, "an operator replaces it")?;
+            self.add_step(&it.address, Action::RetireVolume { volume: volume.id.clone() }, "an operator replaces it")?;
             return Ok(false);
         }
-        self.update.end_order(address);
-        self.update.withdraw(&approval);
+        self.next_state.end_order(address);
+        self.next_state.withdraw(&approval);
         Ok(true)
     }
 
@@ -60,7 +60,7 @@ impl<'s> Planner<'s> {
         {
             // The tokens of this generation belong to the former volume.
             return match self.confirmation_wait_ms(it) {
-                0 => self.update.start(&it.address, operation.kind, &operation.revision, 0, input.policy),
+                0 => self.next_state.start(&it.address, operation.kind, &operation.revision, 0, input.policy),
                 left_ms => Err(Condition::OutcomeUnknown { what: "create volume".to_owned(), left_ms }),
             };
         }
@@ -77,7 +77,7 @@ impl<'s> Planner<'s> {
             snapshot: restore.map(|(snapshot, _)| snapshot),
             token,
         };
-        self.send(&it.address, action, "it has no data volume")
+        self.add_step(&it.address, action, "it has no data volume")
     }
 
     /// True if a former machine of the member had a data volume.
@@ -111,6 +111,6 @@ impl<'s> Planner<'s> {
             return Ok(false);
         };
         self.start_repair(&it.address)?;
-        self.send(&wanted.address, action, why).map(|()| true)
+        self.add_step(&wanted.address, action, why).map(|()| true)
     }
 }

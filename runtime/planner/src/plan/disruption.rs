@@ -14,7 +14,7 @@ impl<'s> Planner<'s> {
 
     /// Open operations of other managers.
     fn other_operations(&self, address: &Address) -> impl Iterator<Item = (&Address, &Operation)> {
-        let operations = &self.update.state().operations;
+        let operations = &self.next_state.state().operations;
         operations.iter().filter(move |(other, _)| *other != address && self.is_manager(other))
     }
 
@@ -65,7 +65,7 @@ impl<'s> Planner<'s> {
         if answers {
             // A member with paused replacements is still down.
             let is_paused = |address: &Address| self.check_failures(address).is_err() && !input.is_stable(address);
-            let failed = self.update.state().failures.keys();
+            let failed = self.next_state.state().failures.keys();
             if let Some(address) = failed.filter(|address| is_other(address)).find(|address| is_paused(address)) {
                 return wait_for(address);
             }
@@ -100,7 +100,7 @@ impl<'s> Planner<'s> {
         if let Some(address) = self.other_open(it).or_else(|| self.other_demoted(it)) {
             return Err(Condition::AnotherDisrupted { address: address.clone() });
         }
-        let managers = input.spec.leader_group().into_iter().flat_map(|group| &group.members);
+        let managers = input.spec.manager_group().into_iter().flat_map(|group| &group.members);
         match managers.filter(|other| **other != it.address).find(|other| !input.is_stable(other)) {
             Some(other) if input.observed.is_healthy(other) => {
                 let healthy_ms = input.reconcile_state.healthy_for(other, input.now);
@@ -171,7 +171,7 @@ impl<'s> Planner<'s> {
     /// Position of an open operation among those of the managers: members that are down or have no vote come first, then the oldest
     /// operation. A failed operation restarts with a new generation, but its member is still down and keeps its position.
     pub(super) fn priority(&self, address: &Address) -> Option<(bool, Generation)> {
-        let operation = self.update.state().operations.get(address)?;
+        let operation = self.next_state.state().operations.get(address)?;
         let has_vote = |node: &&Node| node.manager.is_some() && node.role == NodeRole::Manager;
         let is_down = (operation.stops_machine() && !self.is_waiting(address, operation))
             || !self.input.observed.member(address).nodes.iter().any(has_vote);
@@ -186,9 +186,9 @@ impl<'s> Planner<'s> {
             **address != it.address
                 && observed.live().next().is_some()
                 && observed.nodes.is_empty()
-                && self.update.state().intent(address).is_none()
+                && self.next_state.state().intent(address).is_none()
         };
-        input.spec.leader_group()?.members.iter().find(is_half_joined)
+        input.spec.manager_group()?.members.iter().find(is_half_joined)
     }
 
     /// Prepares the replacement of the leader's own machine: another manager must lead first. Returns the condition to wait for.
@@ -216,7 +216,7 @@ impl<'s> Planner<'s> {
     fn replace_only_manager(&mut self, it: &MemberContext<'s>) -> StepResult {
         let address = &it.address;
         let machine = it.observed.live().next().ok_or(Condition::PartialListing)?.id.clone();
-        let operation = self.update.state().operations.get(address);
+        let operation = self.next_state.state().operations.get(address);
         if !operation.is_some_and(|operation| operation.pending_termination.contains(&machine)) {
             if let Some(other) = self.other_open(it) {
                 return Err(Condition::AnotherDisrupted { address: other.clone() });
@@ -225,7 +225,7 @@ impl<'s> Planner<'s> {
                 return Err(Condition::NeedsOutage);
             }
             self.start(address, OperationKind::Update, &self.input.spec.revision, 0)?;
-            self.update.operation(address)?.pending_termination.insert(machine.clone());
+            self.next_state.operation(address)?.pending_termination.insert(machine.clone());
         }
         Err(Condition::OperatorTerminates { machine })
     }
@@ -266,6 +266,10 @@ impl<'s> Planner<'s> {
         input.voters.may_demote(None)?;
         self.start(address, OperationKind::Repair, &input.state.revision, 0)?;
         let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Worker };
-        self.send(address, action, format!("node {} was replaced at {address} and still counts as a voter", node.id))
+        self.add_step(
+            address,
+            action,
+            format!("node {} was replaced at {address} and still counts as a voter", node.id),
+        )
     }
 }

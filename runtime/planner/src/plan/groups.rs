@@ -50,7 +50,7 @@ impl<'s> Planner<'s> {
 
     /// True if an operator wants a new machine or another volume, and the member still has the old one.
     fn is_ordered(&self, it: &MemberContext<'s>) -> bool {
-        self.update.state().approvals.iter().any(|approval| match approval {
+        self.next_state.state().approvals.iter().any(|approval| match approval {
             Approval::Replace { address, after } if *address == it.address => {
                 it.observed.live().any(|machine| machine.ownership.generation < *after)
             }
@@ -88,7 +88,7 @@ impl<'s> Planner<'s> {
     fn outdated_members(&self, group: &'s GroupSpec) -> Vec<MemberContext<'s>> {
         let members = group.members.iter().map(|address| MemberContext::new(self.input, group, address));
         let is_idle = |it: &MemberContext<'s>| {
-            self.update.state().intent(&it.address).is_none() && self.input.observed.is_healthy(&it.address)
+            self.next_state.state().intent(&it.address).is_none() && self.input.observed.is_healthy(&it.address)
         };
         members.filter(|it| self.is_outdated(it) && is_idle(it)).collect()
     }
@@ -129,7 +129,7 @@ impl<'s> Planner<'s> {
     pub(super) fn update_members(&mut self, group: &'s GroupSpec) {
         let outdated = self.outdated_members(group);
         let is_unavailable = |address: &&Address| {
-            self.update.state().intent(address).is_some() || !self.input.observed.is_healthy(address)
+            self.next_state.state().intent(address).is_some() || !self.input.observed.is_healthy(address)
         };
         let unavailable = group.members.iter().filter(is_unavailable).count();
         self.update_within_budget(group, outdated, unavailable);
@@ -189,7 +189,7 @@ impl<'s> Planner<'s> {
             let is_empty = is_idle && it.observed.live().next().is_none() && !state.failures.contains_key(&address);
             if is_empty { &mut empty } else { &mut broken }.push(it);
         }
-        self.update.retain_batches(|batch| batch.group != group.name || unfinished.contains(&batch.generation));
+        self.next_state.retain_batches(|batch| batch.group != group.name || unfinished.contains(&batch.generation));
 
         // Open operations first, because their number is limited.
         broken.sort_by_key(|it| !state.operations.contains_key(&it.address));
@@ -220,7 +220,8 @@ impl<'s> Planner<'s> {
             outdated.sort_by_key(|it| !self.is_ordered(it));
             outdated.truncate(1);
         }
-        let operations = self.update.state().operations.keys().filter(|address| address.group() == group.name).count();
+        let operations =
+            self.next_state.state().operations.keys().filter(|address| address.group() == group.name).count();
         self.update_within_budget(group, outdated, missing.max(operations));
     }
 
@@ -256,7 +257,7 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         let Some(spec) = input.specs.get(revision) else { return Ok(()) };
-        let generation = self.update.generation();
+        let generation = self.next_state.generation();
         let uid = &input.state.uid;
         let request = |address: &Address| {
             machine_request(uid, spec, address, generation, Token::of_generation(uid, address, generation))
@@ -272,7 +273,7 @@ impl<'s> Planner<'s> {
             request_slot: first_slot,
             begun_wall_ms: input.now.wall_ms,
         };
-        self.update.start_batch(batch, input.policy)?;
+        self.next_state.start_batch(batch, input.policy)?;
         for request in chosen.iter().filter_map(|it| request(&it.address)) {
             let address = request.address.clone();
             let result = self.send_creation(&address, request, "none exists".to_owned());

@@ -16,7 +16,7 @@ impl<'s> Planner<'s> {
         let (input, address) = (self.input, &it.address);
         let waits = |is_restarted, left_ms| Condition::HostRestarts { why: why.to_owned(), is_restarted, left_ms };
         let stays = |because: &str| Condition::HostUnreachable { why: why.to_owned(), because: because.to_owned() };
-        if let Some(operation) = self.update.state().operation(address) {
+        if let Some(operation) = self.next_state.state().operation(address) {
             let open_ms = input.reconcile_state.operation_for(address, input.now);
             let limit_ms = if operation.rebooted { input.policy.host_boot_ms } else { input.policy.join_ms };
             let failure = input.reconcile_state.failed_reboot(address).filter(|_| operation.rebooted);
@@ -32,7 +32,7 @@ impl<'s> Planner<'s> {
                 return Err(stays("restart it, or remove it from the file"));
             }
             if operation.rebooted {
-                self.update.fail(address, failure.unwrap_or("no answer after a restart"));
+                self.next_state.fail(address, failure.unwrap_or("no answer after a restart"));
             }
             self.end(address);
         }
@@ -55,9 +55,9 @@ impl<'s> Planner<'s> {
         let revision = self.repair_revision(it.group, address, None);
         self.start(address, OperationKind::Repair, revision, it.reserved())?;
         let action = Action::RebootMachine { machine: machine.id.clone() };
-        let sent = self.send(address, action, format!("host does not answer for {} s", down_ms / 1000));
-        sent.inspect_err(|_| self.update.cancel(address))?;
-        self.update.operation(address)?.rebooted = true;
+        let sent = self.add_step(address, action, format!("host does not answer for {} s", down_ms / 1000));
+        sent.inspect_err(|_| self.next_state.cancel(address))?;
+        self.next_state.operation(address)?.rebooted = true;
         Ok(())
     }
 }

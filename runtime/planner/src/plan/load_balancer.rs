@@ -42,9 +42,9 @@ impl<'s> Planner<'s> {
         // Deregistrations first: a load balancer with the maximum number of targets refuses new ones.
         if !leaving.is_empty() {
             let action = Action::DeregisterTargets { load_balancer, machines: leaving };
-            self.send(address, action, "machines are leaving")
+            self.add_step(address, action, "machines are leaving")
         } else if !new.is_empty() {
-            self.send(address, Action::RegisterTargets { load_balancer, machines: new }, "machines are ready")
+            self.add_step(address, Action::RegisterTargets { load_balancer, machines: new }, "machines are ready")
         } else {
             Ok(())
         }
@@ -52,7 +52,7 @@ impl<'s> Planner<'s> {
 
     /// True if a machine is terminated, or will be soon.
     fn is_leaving(&self, machine: &Machine) -> bool {
-        let operation = self.update.state().operations.get(&machine.ownership.address);
+        let operation = self.next_state.state().operations.get(&machine.ownership.address);
         matches!(machine.state, MachineState::ShuttingDown | MachineState::Terminated)
             || self.input.inventory.ending.contains(&machine.id)
             || operation.is_some_and(|it| is_former(it, machine) || it.pending_termination.contains(&machine.id))

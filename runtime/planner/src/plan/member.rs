@@ -25,7 +25,7 @@ impl<'s> Planner<'s> {
     }
 
     fn next_step(&mut self, it: &MemberContext<'s>) -> StepResult {
-        let operation = self.update.state().operation(&it.address);
+        let operation = self.next_state.state().operation(&it.address);
         let pending = operation.iter().flat_map(|operation| &operation.pending_termination);
         let mut pending = pending.filter_map(|id| it.observed.machine(id));
         if let Some(machine) = pending.find(|machine| !machine.state.is_terminal()) {
@@ -52,13 +52,13 @@ impl<'s> Planner<'s> {
             let survived = input.reconcile_state.survived_termination(&it.address, input.now, input.policy);
             if survived && self.transfer_leadership.is_none() && input.voters.entries() > 1 {
                 // It came back before it was terminated. An update of it waits for its turn again, and a repair is done.
-                self.update.operation(&it.address)?.pending_termination.remove(&machine.id);
+                self.next_state.operation(&it.address)?.pending_termination.remove(&machine.id);
             }
             return Err(condition);
         }
         self.note_stopped(it);
         let action = Action::TerminateMachine { machine: machine.id.clone() };
-        self.send(&it.address, action, format!("machine {} must be terminated", machine.id))
+        self.add_step(&it.address, action, format!("machine {} must be terminated", machine.id))
     }
 
     /// Records in the cluster state that a machine is pending termination, and terminates it.
@@ -66,9 +66,9 @@ impl<'s> Planner<'s> {
         if it.address == *self.input.me {
             return Err(self.replace_leader(it));
         }
-        self.update.operation(&it.address)?.pending_termination.insert(machine.id.clone());
+        self.next_state.operation(&it.address)?.pending_termination.insert(machine.id.clone());
         self.note_stopped(it);
-        self.send(&it.address, Action::TerminateMachine { machine: machine.id.clone() }, why)
+        self.add_step(&it.address, Action::TerminateMachine { machine: machine.id.clone() }, why)
     }
 
     /// Terminates one of several machines. The one with the volume and a ready node stays.
@@ -133,8 +133,8 @@ impl<'s> Planner<'s> {
         let is_unsent =
             operation.request_hash.is_none() && input.state.operations.contains_key(address) && !is_new_volume;
         if *wanted != operation.revision && (is_unsent || self.confirmation_wait_ms(it) == 0) {
-            self.update.start(address, operation.kind, wanted, 0, input.policy)?;
-            let restarted = self.update.state().operation(address);
+            self.next_state.start(address, operation.kind, wanted, 0, input.policy)?;
+            let restarted = self.next_state.state().operation(address);
             return restarted.map_or(Ok(()), |restarted| self.create_machine(it, &restarted));
         }
         self.create_machine(it, operation)
@@ -173,11 +173,11 @@ impl<'s> Planner<'s> {
         let revision = self.repair_revision(it.group, address, dead);
         let steps = self.steps.len();
         self.start(address, kind, revision, it.reserved())?;
-        let operation = self.update.state().operation(address);
+        let operation = self.next_state.state().operation(address);
         let result = operation.map_or(Ok(()), |operation| self.create_machine(it, &operation));
         if self.steps.len() == steps {
             // Other members do not wait for an operation that cannot send anything yet.
-            self.update.cancel(address);
+            self.next_state.cancel(address);
         }
         result
     }
@@ -215,7 +215,7 @@ impl<'s> Planner<'s> {
         if !is_recorded {
             if self.confirmation_wait_ms(it) == 0 {
                 let revision = self.repair_revision(it.group, address, None);
-                self.update.start(address, operation.kind, revision, 0, input.policy)?;
+                self.next_state.start(address, operation.kind, revision, 0, input.policy)?;
             }
             return Err(Condition::CannotReproduce);
         }
@@ -228,9 +228,9 @@ impl<'s> Planner<'s> {
         let hash = request.hash.clone();
         let why = it.observed.dead().map_or("none exists".to_owned(), |dead| format!("machine {} is gone", dead.id));
         self.send_creation(address, request, why)?;
-        let is_new = operation.generation == self.update.generation();
+        let is_new = operation.generation == self.next_state.generation();
         if operation.request_hash.is_none() && (is_new || input.state.operations.contains_key(address)) {
-            self.update.operation(address)?.request_hash = Some(hash);
+            self.next_state.operation(address)?.request_hash = Some(hash);
         }
         Ok(())
     }
@@ -238,7 +238,7 @@ impl<'s> Planner<'s> {
     /// Requests a machine. It may get any free IP address that no member of the current revision owns.
     pub(super) fn send_creation(&mut self, address: &Address, request: MachineRequest, why: String) -> StepResult {
         let request = MachineRequest { reserved_ips: Arc::clone(&self.input.pinned_ips), ..request };
-        self.send(address, Action::CreateMachine(Arc::new(request)), why)
+        self.add_step(address, Action::CreateMachine(Arc::new(request)), why)
     }
 
     /// Restarts an operation after its new machine is gone. Unless the machine was healthy before, that is a failure. The first one does
@@ -246,14 +246,14 @@ impl<'s> Planner<'s> {
     fn restart_creation(&mut self, it: &MemberContext<'s>, operation: &Operation, machine: &MachineId) -> StepResult {
         if !self.input.reconcile_state.was_healthy_with(&it.address, machine) {
             let why = format!("machine {machine} ended before it was ready");
-            let is_first = !self.update.state().failures.contains_key(&it.address);
+            let is_first = !self.next_state.state().failures.contains_key(&it.address);
             if operation.kind != OperationKind::Update || !is_first {
                 return self.count_failure(it, operation, &why, None);
             }
-            self.update.fail(&it.address, &why);
+            self.next_state.fail(&it.address, &why);
         }
         let wanted = self.wanted_revision(it, operation, it.observed.dead());
-        self.update.start(&it.address, operation.kind, wanted, 0, self.input.policy)
+        self.next_state.start(&it.address, operation.kind, wanted, 0, self.input.policy)
     }
 
     /// Counts a failed creation. Then it is repeated, or paused after too many failures. `machine` is the failed one, if it exists.
@@ -273,7 +273,7 @@ impl<'s> Planner<'s> {
             }
             self.may_stop(it)?;
         }
-        self.update.fail(address, why);
+        self.next_state.fail(address, why);
         let last_good = input.state.last_good.get(&it.group.name);
         let last_good = last_good.filter(|last_good| {
             operation.kind == OperationKind::Update
@@ -281,7 +281,7 @@ impl<'s> Planner<'s> {
                 && **last_good != input.state.revision
         });
         if last_good.is_some() {
-            self.update.stop_update(&it.group.name, address);
+            self.next_state.stop_update(&it.group.name, address);
         }
         if let Err(condition) = self.check_failures(address) {
             self.end(address);
@@ -289,7 +289,7 @@ impl<'s> Planner<'s> {
         }
         let kind = if last_good.is_some() { OperationKind::Repair } else { operation.kind };
         let revision = last_good.unwrap_or_else(|| self.repair_revision(it.group, address, None));
-        self.update.start(address, kind, revision, 0, input.policy)?;
+        self.next_state.start(address, kind, revision, 0, input.policy)?;
         machine.map_or(Ok(()), |machine| self.mark_and_terminate(it, machine, why))
     }
 
@@ -315,7 +315,7 @@ impl<'s> Planner<'s> {
         match repair::next_step(it.observed, ip, it.has_volume(), input.inventory)? {
             RepairStep::Send(action, why) => {
                 self.start_repair(&it.address)?;
-                self.send(&it.address, action, why)
+                self.add_step(&it.address, action, why)
             }
             RepairStep::Done if self.attach_data_volume(it, machine)? => Ok(()),
             RepairStep::Done | RepairStep::Create => self.repair_node(it, operation, machine),
@@ -335,7 +335,7 @@ impl<'s> Planner<'s> {
         if let Some(volume) = it.observed.volume().filter(|volume| votes && !volume.formed) {
             self.start(address, OperationKind::Create, &input.spec.revision, 0)?;
             let action = Action::MarkFormed { volume: volume.id.clone() };
-            return self.send(address, action, "volume has the state of a manager");
+            return self.add_step(address, action, "volume has the state of a manager");
         }
         let health = it.observed.assess(it.group.role, it.has_volume()).node;
         match (health, node) {
@@ -356,7 +356,7 @@ impl<'s> Planner<'s> {
             if it.is_manager() {
                 self.may_repair(it)?;
             }
-            self.update.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
+            self.next_state.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
             return self.mark_and_terminate(it, machine, "its boot fails, and its configuration has changed");
         }
         if operation.is_some_and(|operation| operation.rebooted) {
@@ -382,7 +382,7 @@ impl<'s> Planner<'s> {
                     let why = it.observed.service_on(machine).and_then(|service| service.failure.clone());
                     return Err(Condition::ServiceNotStarted { why: why.unwrap_or_default() });
                 }
-                self.update.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
+                self.next_state.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
                 self.mark_and_terminate(it, machine, "machine is outdated")
             }
             // A new leader may only miss the reports.
@@ -430,7 +430,7 @@ impl<'s> Planner<'s> {
         if it.is_manager() {
             self.may_repair(it)?;
         }
-        self.update.start(&it.address, OperationKind::Update, &self.input.spec.revision, 0, self.input.policy)?;
+        self.next_state.start(&it.address, OperationKind::Update, &self.input.spec.revision, 0, self.input.policy)?;
         self.mark_and_terminate(it, machine, WHY)
     }
 
@@ -473,11 +473,11 @@ impl<'s> Planner<'s> {
         self.may_stop(it)?;
         let revision = self.repair_revision(it.group, address, Some(machine));
         self.start(address, OperationKind::Repair, revision, it.reserved())?;
-        self.update.operation(address)?.rebooted = true;
+        self.next_state.operation(address)?.rebooted = true;
         self.note_stopped(it);
         let action = Action::RebootMachine { machine: machine.id.clone() };
         let what = if it.group.role == Role::Stateful { "service" } else { "node" };
-        self.send(address, action, format!("{what} is down for {} s", down_ms / 1000))
+        self.add_step(address, action, format!("{what} is down for {} s", down_ms / 1000))
     }
 
     /// Replaces a machine if its node stays down after a reboot.
@@ -486,10 +486,10 @@ impl<'s> Planner<'s> {
         self.input.check_election()?;
         self.check_mass_failure(it)?;
         self.may_stop(it)?;
-        self.update.operation(&it.address)?.rebooted = false;
+        self.next_state.operation(&it.address)?.rebooted = false;
         let has_joined = !it.is_manager() && it.observed.node_of(machine).is_some();
         if !has_joined && !self.input.reconcile_state.was_healthy_with(&it.address, &machine.id) {
-            self.update.fail(&it.address, WHY);
+            self.next_state.fail(&it.address, WHY);
             if let Err(condition) = self.check_failures(&it.address) {
                 self.end(&it.address);
                 return Err(condition);
@@ -511,7 +511,7 @@ impl<'s> Planner<'s> {
         }
         self.start_repair(&it.address)?;
         let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Manager };
-        self.send(&it.address, action, "node is not a manager yet")
+        self.add_step(&it.address, action, "node is not a manager yet")
     }
 
     /// Demotes a manager that lost its state.
@@ -522,7 +522,7 @@ impl<'s> Planner<'s> {
         self.may_repair(it)?;
         self.input.voters.may_demote(node.is_healthy_voter().then_some(&it.address))?;
         let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Worker };
-        self.send(&it.address, action, format!("node {} lost its state and still counts as a voter", node.id))
+        self.add_step(&it.address, action, format!("node {} lost its state and still counts as a voter", node.id))
     }
 
     /// Finishes the operation of a member after its node is ready: former nodes, node settings, and time to stabilize.
@@ -548,7 +548,7 @@ impl<'s> Planner<'s> {
         }
         let Some(operation) = operation else {
             // The approval was for an earlier loss.
-            self.update.withdraw(&Approval::ReplaceVolume(address.clone()));
+            self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
             return Ok(());
         };
         if operation.rebooted {
@@ -570,7 +570,7 @@ impl<'s> Planner<'s> {
         if input.state.operations.contains_key(address) {
             self.end(address);
         }
-        self.update.use_approvals(address);
+        self.next_state.use_approvals(address);
         Ok(())
     }
 
@@ -600,7 +600,7 @@ impl<'s> Planner<'s> {
         if node.state == NodeState::Ready {
             return Err(Condition::NodeStillReady { node: node.id.clone() });
         }
-        self.send(address, Action::RemoveNode { node: node.id.clone() }, why)
+        self.add_step(address, Action::RemoveNode { node: node.id.clone() }, why)
     }
 
     /// Corrects labels and availability of a node. Returns false if they are right.
@@ -611,7 +611,7 @@ impl<'s> Planner<'s> {
         if let Some(former) = operation.and_then(|operation| operation.availability)
             && node.availability != former
         {
-            self.send(address, set(former), "restore its availability")?;
+            self.add_step(address, set(former), "restore its availability")?;
             return Ok(true);
         }
         let (action, why) = if let Some(labels) = wanted_labels(it.group, address, node) {
@@ -623,7 +623,7 @@ impl<'s> Planner<'s> {
             return Ok(false);
         };
         self.start_repair(address)?;
-        self.send(address, action, why)?;
+        self.add_step(address, action, why)?;
         Ok(true)
     }
 
@@ -661,10 +661,10 @@ impl<'s> Planner<'s> {
             };
         }
         // The former availability is restored if the node stays.
-        self.update.operation(address)?.availability.get_or_insert(node.availability);
+        self.next_state.operation(address)?.availability.get_or_insert(node.availability);
         let (id, version) = (node.id.clone(), node.version);
         let action = Action::SetAvailability { node: id, version, availability: Availability::Drain };
-        match self.send(address, action, "moving its tasks to other nodes before its machine is replaced") {
+        match self.add_step(address, action, "moving its tasks to other nodes before its machine is replaced") {
             Err(condition) if left_ms > 0 => Err(condition),
             sent => Ok(sent.is_err()),
         }
@@ -747,7 +747,7 @@ impl<'s> Planner<'s> {
             if left_ms == 0 || (operation.request_hash.is_none() && has_volume) {
                 // With the generation of this operation, a new volume would look like one from before the order.
                 return self
-                    .update
+                    .next_state
                     .start(address, operation.kind, &operation.revision, 0, input.policy)
                     .map(|()| false);
             }
@@ -766,7 +766,7 @@ impl<'s> Planner<'s> {
             input.check_absence(input.reconcile_state.volume_absence(address))?;
             if self.has_lost_volume(it) {
                 if !is_replaced {
-                    let is_started = self.update.state().operations.contains_key(address);
+                    let is_started = self.next_state.state().operations.contains_key(address);
                     if is_started && operation.request_hash.is_none() && !operation.stops_machine() {
                         // Other members do not wait until an operator decides.
                         self.end(address);
@@ -794,7 +794,7 @@ impl<'s> Planner<'s> {
             return Ok(false);
         }
         if is_former {
-            self.send(
+            self.add_step(
                 address,
                 Action::RetireVolume { volume: volume.id.clone() },
                 match () {
@@ -804,10 +804,10 @@ impl<'s> Planner<'s> {
                 },
             )?;
         } else if restore.is_some() {
-            self.update.end_order(address);
+            self.next_state.end_order(address);
         } else if is_replaced {
             // An approval to rejoin stays: the volume may be from a snapshot that the operator gave up.
-            self.update.withdraw(&Approval::ReplaceVolume(address.clone()));
+            self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
         }
         Ok(!is_former)
     }
@@ -816,7 +816,7 @@ impl<'s> Planner<'s> {
     pub(super) fn free_volume(&mut self, it: &MemberContext<'s>, volume: &Volume) -> StepResult<bool> {
         let Some((action, why)) = repair::volume_step(volume, None, self.input.inventory)? else { return Ok(true) };
         self.start_repair(&it.address)?;
-        self.send(&it.address, action, why)?;
+        self.add_step(&it.address, action, why)?;
         Ok(false)
     }
 
@@ -841,14 +841,14 @@ impl<'s> Planner<'s> {
         };
         if snapshot.is_some() {
             // Its Swarm state is as old as the snapshot: a manager with an old Raft log could break the promises of the quorum.
-            self.update.approve(Approval::Rejoin(it.address.clone()));
+            self.next_state.approve(Approval::Rejoin(it.address.clone()));
         }
-        self.send(&it.address, action, "none exists")
+        self.add_step(&it.address, action, "none exists")
     }
 
     /// Returns the snapshot that an operator wants for a member, and the first generation of its new volume.
     pub(super) fn restore_order(&self, address: &Address) -> Option<(SnapshotId, Generation)> {
-        self.update.state().approvals.iter().find_map(|approval| match approval {
+        self.next_state.state().approvals.iter().find_map(|approval| match approval {
             Approval::Restore { address: of, after, snapshot } if of == address => Some((snapshot.clone(), *after)),
             _ => None,
         })
@@ -864,11 +864,11 @@ impl<'s> Planner<'s> {
             let since_wall_ms = input.now.wall_ms.saturating_sub(policy.every_ms);
             let is_due = input.inventory.snapshots.get(&volume.id).is_some_and(|last| *last <= since_wall_ms);
             let is_idle =
-                self.update.state().intent(member).is_none() && !self.steps.iter().any(|it| it.address == *address);
+                self.next_state.state().intent(member).is_none() && !self.steps.iter().any(|it| it.address == *address);
             // An old snapshot may be the one that is wanted.
             if is_due && is_idle && self.restore_order(address).is_none() && input.observed.is_healthy(member) {
                 let action = Action::TakeSnapshot { volume: volume.id.clone(), since_wall_ms, keep: policy.keep };
-                let result = self.send(address, action, "it is due");
+                let result = self.add_step(address, action, "it is due");
                 self.report(address, result);
             }
         }
@@ -909,7 +909,7 @@ impl<'s> Planner<'s> {
             return self.replace_lost_state(it, machine, it.volume_deleted());
         }
         self.start_repair(&it.address)?;
-        let operation = self.update.state().operation(&it.address);
+        let operation = self.next_state.state().operation(&it.address);
         operation.map_or(Ok(()), |operation| self.create_volume(it, &operation))
     }
 
@@ -933,7 +933,7 @@ impl<'s> Planner<'s> {
             self.may_repair(it)?;
         }
         let revision = self.repair_revision(it.group, address, Some(machine));
-        self.update.start(address, OperationKind::Repair, revision, 0, self.input.policy)?;
+        self.next_state.start(address, OperationKind::Repair, revision, 0, self.input.policy)?;
         self.mark_and_terminate(it, machine, "replacing it was approved")
     }
 

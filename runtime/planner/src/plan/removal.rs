@@ -36,7 +36,7 @@ impl<'s> Planner<'s> {
             if is_unused && !is_resource && input.spec.content_of(address).is_none() {
                 match input.check_absence(input.reconcile_state.absence(address)) {
                     Ok(()) if input.reconcile_state.is_unconfirmed(address) => {}
-                    Ok(()) => self.update.end(address),
+                    Ok(()) => self.next_state.end(address),
                     Err(condition) => self.wait(Some(address), condition),
                 }
             }
@@ -44,8 +44,8 @@ impl<'s> Planner<'s> {
         for batch in &input.state.batches {
             for address in batch.addresses().filter(|address| input.spec.content_of(address).is_none()) {
                 // A machine that this plan terminates needs its operation.
-                if !self.update.state().operations.contains_key(&address) {
-                    self.update.end(&address);
+                if !self.next_state.state().operations.contains_key(&address) {
+                    self.next_state.end(&address);
                 }
             }
         }
@@ -124,12 +124,12 @@ impl<'s> Planner<'s> {
             self.remove_node(address, node, "removed from the revision".to_owned())?;
             if it.observed.volume().is_some_and(|volume| volume.formed) {
                 // If the member is added again, its volume proves nothing about a lost node.
-                self.update.approve(Approval::Rejoin(address.clone()));
+                self.next_state.approve(Approval::Rejoin(address.clone()));
             }
             return Ok(());
         }
         self.end(address);
-        self.update.reset_failures(address);
+        self.next_state.reset_failures(address);
         Ok(())
     }
 
@@ -141,7 +141,7 @@ impl<'s> Planner<'s> {
         match repair::next_step(it.observed, None, has_volume, self.input.inventory) {
             Ok(RepairStep::Send(action, why)) if is_needed => {
                 self.start(&it.address, OperationKind::Repair, &self.input.spec.revision, RESERVED_WHILE_REMOVING)?;
-                self.send(&it.address, action, why)
+                self.add_step(&it.address, action, why)
             }
             _ => Err(condition),
         }
@@ -155,13 +155,13 @@ impl<'s> Planner<'s> {
             let mut labels = voter.labels.clone();
             labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
             let action = Action::SetLabels { node, version, labels };
-            return self.send(address, action, "set the member of this node in the Swarm");
+            return self.add_step(address, action, "set the member of this node in the Swarm");
         }
         self.note_stopped(it);
         if voter.role == NodeRole::Worker {
             return Err(Condition::Demoting { node });
         }
-        self.send(address, Action::SetRole { node, version, role: NodeRole::Worker }, "removed from the revision")
+        self.add_step(address, Action::SetRole { node, version, role: NodeRole::Worker }, "removed from the revision")
     }
 
     fn terminate_removed(&mut self, it: &MemberContext<'s>, live: &[&Machine]) -> StepResult {

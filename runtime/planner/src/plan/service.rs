@@ -101,7 +101,7 @@ impl<'s> Planner<'s> {
                 self.report(address, result);
             }
         }
-        let members = self.update.state().services.get(&group.name);
+        let members = self.next_state.state().services.get(&group.name);
         let has_changed = members.is_none_or(|members| {
             members.len() != group.members.len() || members.values().any(|member| member.stage == ServiceStage::Joining)
         });
@@ -113,19 +113,19 @@ impl<'s> Planner<'s> {
     /// Records who belongs to a service: all members when it is created, later those that join, until another one removed them.
     fn record_members(&mut self, group: &GroupSpec) {
         let input = self.input;
-        let Some(members) = self.update.state().services.get(&group.name) else {
+        let Some(members) = self.next_state.state().services.get(&group.name) else {
             // If the group existed before, its volumes have the data of the service, and members without one join it.
             let has_data = |address: &&Address| input.observed.member(address).volume().is_some();
             let returns = group.members.iter().any(|address| has_data(&address));
             let stage = if returns { ServiceStage::Joined } else { ServiceStage::First };
-            let since = self.update.generation();
+            let since = self.next_state.generation();
             let member = |address: &Address| {
                 let ip = input.spec.members.get(address)?.ip?;
                 Some((address.within_group()?.to_owned(), ServiceMember { ip, since, stage }))
             };
             let first = group.members.iter().filter(|address| !returns || has_data(address));
             let members = first.filter_map(member).collect();
-            return self.update.set_service(&group.name, members);
+            return self.next_state.set_service(&group.name, members);
         };
         let mut members = members.clone();
         for (by, report) in &input.swarm.services {
@@ -142,17 +142,18 @@ impl<'s> Planner<'s> {
                 member.stage = ServiceStage::Joined;
             }
         }
-        self.update.set_service(&group.name, members);
+        self.next_state.set_service(&group.name, members);
     }
 
     /// Returns the record of a member in its service.
     pub(super) fn service_member(&self, it: &MemberContext<'s>) -> Option<ServiceMember> {
-        self.update.state().services.get(&it.group.name)?.get(it.address.within_group()?).copied()
+        self.next_state.state().services.get(&it.group.name)?.get(it.address.within_group()?).copied()
     }
 
     /// Records that a member joins its service, or joins it again because its data is lost. If no other one has data, it starts the service.
     pub(super) fn join_service(&mut self, it: &MemberContext<'s>, since: Generation) {
-        let (Some(members), Some(id)) = (self.update.state().services.get(&it.group.name), it.address.within_group())
+        let (Some(members), Some(id)) =
+            (self.next_state.state().services.get(&it.group.name), it.address.within_group())
         else {
             return;
         };
@@ -161,7 +162,7 @@ impl<'s> Planner<'s> {
         let has_data = members.iter().any(|(other, member)| other != id && member.stage == ServiceStage::Joined);
         let stage = if has_data { ServiceStage::Joining } else { ServiceStage::First };
         members.insert(id.to_owned(), ServiceMember { ip, since, stage });
-        self.update.set_service(&it.group.name, members);
+        self.next_state.set_service(&it.group.name, members);
     }
 
     /// Creates the machine of a new member, if all others are healthy and none of them is being replaced.
@@ -169,13 +170,19 @@ impl<'s> Planner<'s> {
         let is_busy = |(address, operation): &(&Address, &Operation)| {
             it.group.members.contains(address) && operation.kind != OperationKind::Remove
         };
-        let busy = self.update.state().operations.iter().find(is_busy).map(|(address, _)| address.clone());
+        let busy = self.next_state.state().operations.iter().find(is_busy).map(|(address, _)| address.clone());
         if let Some(address) = busy.or_else(|| self.unhealthy_member(it)) {
             return Err(Condition::AnotherDisrupted { address });
         }
         let revision = &self.input.spec.revision;
-        self.update.start(&it.address, OperationKind::Create, revision, RESERVED_FOR_MANAGERS, self.input.policy)?;
-        self.join_service(it, self.update.generation());
+        self.next_state.start(
+            &it.address,
+            OperationKind::Create,
+            revision,
+            RESERVED_FOR_MANAGERS,
+            self.input.policy,
+        )?;
+        self.join_service(it, self.next_state.generation());
         match it.observed.live().next() {
             Some(machine) => self.mark_and_terminate(it, machine, "it has left the service, and joins again"),
             None => {
@@ -196,7 +203,7 @@ impl<'s> Planner<'s> {
 
     /// Another member of the service that is not healthy.
     fn unhealthy_member(&self, it: &MemberContext<'s>) -> Option<Address> {
-        let members = self.update.state().services.get(&it.group.name)?;
+        let members = self.next_state.state().services.get(&it.group.name)?;
         let mut others = members.keys().map(|id| Address::new(format!("{}.{id}", it.group.name)));
         others.find(|address| *address != it.address && !self.input.observed.is_healthy(address))
     }
@@ -206,7 +213,7 @@ impl<'s> Planner<'s> {
         if it.group.service.is_none() || self.service_member(it).is_none() {
             return Ok(());
         }
-        let removal = next_removal(self.update.state(), it.group, &self.input.swarm.services);
+        let removal = next_removal(self.next_state.state(), it.group, &self.input.swarm.services);
         Err(Condition::LeavingService { by: removal.map(|removal| removal.by) })
     }
 }

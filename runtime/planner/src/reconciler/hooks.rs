@@ -18,7 +18,7 @@ pub(super) struct RunningHook {
 impl Reconciler {
     /// Starts the hooks that are due, if this controller manages the cluster. Returns the time when the next one is due.
     pub(super) fn start_hooks(&mut self, now: Now, out: &mut Vec<Effect>) -> Option<u64> {
-        let state = &self.seen.as_ref()?.state.value;
+        let state = &self.last_state.as_ref()?.state.value;
         if self.role != ControllerRole::LeaseHolder || state.paused.is_some() || state.destroying {
             return None;
         }
@@ -47,7 +47,7 @@ impl Reconciler {
     }
 
     /// Stores the answer of a hook. A new one is planned at once.
-    pub(super) fn hook_answered(&mut self, id: EffectId, value: Result<String, String>, now: Now) {
+    pub(super) fn on_hook_result(&mut self, id: EffectId, value: Result<String, String>, now: Now) {
         let (Some(hook), Some(answers)) = (self.hooks.remove(&id), &mut self.reconcile_state) else { return };
         let wanted = |answers: &ReconcileState| Some(answers.hook_answer(&hook.group, &hook.revision)?.wanted.clone());
         let before = wanted(answers);

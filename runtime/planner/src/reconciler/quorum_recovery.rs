@@ -127,7 +127,7 @@ impl Reconciler {
     /// Sends the next requests of a recovery.
     fn recover(&mut self, seen: &Observation, why: &str, now: Now, out: &mut Vec<Effect>) -> Result<(), Condition> {
         let no_quorum = || Condition::NoQuorum { why: why.to_owned() };
-        let state = self.seen.as_ref().ok_or_else(no_quorum)?.state.value.clone();
+        let state = self.last_state.as_ref().ok_or_else(no_quorum)?.state.value.clone();
         if state.destroying {
             return Err(Condition::Destroying);
         }
@@ -144,7 +144,7 @@ impl Reconciler {
             None => return Err(no_quorum()),
         };
         let spec = self.with_removed_voters(&state, &spec, &inventory).unwrap_or(spec);
-        let managers = spec.leader_group().map(|group| group.members.as_slice()).unwrap_or_default();
+        let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
         self.quorum_loss.note_absent(managers, &inventory);
         // Only the last leader knows if a manager that is being removed still votes.
         let turn = [true, false]
@@ -320,7 +320,7 @@ impl Reconciler {
     /// Returns a former revision while managers that the current one removes still vote. The quorum needs them until their demotion is
     /// committed.
     fn with_removed_voters(&self, state: &ClusterState, spec: &Spec, inventory: &Inventory) -> Option<Arc<Spec>> {
-        let group = spec.leader_group()?;
+        let group = spec.manager_group()?;
         let votes = |address: &Address| {
             !group.members.contains(address)
                 && inventory.volume_of(address).is_some_and(|volume| volume.formed)
@@ -338,7 +338,7 @@ impl Reconciler {
         inventory: &Inventory,
         leavers_vote: bool,
     ) -> Option<(usize, bool)> {
-        let group = spec.leader_group()?;
+        let group = spec.manager_group()?;
         let me = &self.identity.member;
         let swarm = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, &swarm);

@@ -100,7 +100,7 @@ impl Reconciler {
     /// Returns the status of this controller and its cluster.
     #[must_use]
     pub fn status(&self) -> Status {
-        let state = self.seen.as_ref().map(|seen| &seen.state.value);
+        let state = self.last_state.as_ref().map(|seen| &seen.state.value);
         let plan = &self.last.plan;
         let steps = plan.steps.iter();
         let mut status = Status {
@@ -125,7 +125,7 @@ impl Reconciler {
     }
 
     fn add_members(&self, status: &mut Status, inventory: &Inventory) {
-        let Some(state) = self.seen.as_ref().map(|seen| &seen.state.value) else { return };
+        let Some(state) = self.last_state.as_ref().map(|seen| &seen.state.value) else { return };
         let Some(spec) = &self.specs.committed(state) else { return };
         let nothing = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, self.last.swarm.as_deref().unwrap_or(&nothing));

@@ -11,20 +11,20 @@ use kit_model::{Authority, ErrorClass, Outcome, Token};
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::{PAGE, filter};
-use crate::machines::Creation;
+use crate::machines::InstanceLaunch;
 use crate::provider::{GuardedCall, send_request};
 use crate::subnets::Subnet;
 
 /// Number of addresses at the start of a subnet that EC2 reserves. It also reserves the last one.
 const RESERVED_AT_START: u32 = 4;
 
-impl Creation<'_> {
+impl InstanceLaunch<'_> {
     /// Reserves the members' IP addresses in the machine's subnet. Returns true if EC2 assigns none of them by itself, and false if Kit may not
     /// change the subnet.
     ///
     /// # Errors
     /// If EC2 refuses it for another reason, or does not answer.
-    pub(crate) async fn reserve_pinned(&self, subnet: &Subnet, call: &GuardedCall<'_>) -> Result<bool, Outcome> {
+    pub(crate) async fn reserve_member_ips(&self, subnet: &Subnet, call: &GuardedCall<'_>) -> Result<bool, Outcome> {
         // An operator only creates members, and quorum recovery must not wait for it.
         if !subnet.is_kits || !matches!(self.authority, Authority::Lease(_)) {
             return Ok(false);

@@ -60,7 +60,7 @@ impl Stack<'_> {
             let (address, content) = (&resource.address, &resource.content);
             self.resource(&resource.instance.kind, address, properties, content, &mut resources)?;
         }
-        let leaders = self.spec.leader_group().map(|group| group.members.clone()).unwrap_or_default();
+        let leaders = self.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
         for address in &leaders {
             self.volume(address, &mut resources)?;
         }

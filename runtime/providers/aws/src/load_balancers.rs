@@ -19,7 +19,7 @@ use crate::errors::{Failure, refused};
 use crate::listing::filter;
 use crate::provider::{GuardedCall, done, sent};
 use crate::references::{int, list, of_network, text};
-use crate::resources::{Creation, id_of};
+use crate::resources::{ResourceCreation, id_of};
 use crate::tags;
 
 /// The resource type.
@@ -44,7 +44,7 @@ pub(crate) fn listeners(fields: &Properties) -> impl Iterator<Item = &Properties
     list(fields.get("listeners")).iter().filter_map(Value::as_map)
 }
 
-impl Creation<'_> {
+impl ResourceCreation<'_> {
     /// Creates or changes the load balancer of a security group, with its target groups and listeners. May be repeated.
     pub(crate) async fn apply_load_balancer(&self, group: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let elb = &self.connection.elb;

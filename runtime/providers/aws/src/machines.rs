@@ -42,7 +42,7 @@ const MAX_ADDRESSES: usize = 4;
 const HOP_LIMIT: i32 = 1;
 
 /// Inputs for creating a machine.
-pub(crate) struct Creation<'a> {
+pub(crate) struct InstanceLaunch<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
@@ -168,7 +168,7 @@ pub(crate) fn has_root_disk(machine: &Properties) -> bool {
     ["disk", "disk_type", "disk_key"].iter().any(|field| text(machine, field).is_some())
 }
 
-impl Creation<'_> {
+impl InstanceLaunch<'_> {
     pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let request = self.request;
         let machine = &request.machine.properties;
@@ -273,11 +273,11 @@ impl Creation<'_> {
         };
         let has_others = options.len() > 1;
         let token = &self.request.token;
-        let chooses_ip = self.chooses_ip(subnets.first(), call).await?;
-        let varies = has_others || chooses_ip;
+        let reserve_or_choose_ip = self.reserve_or_choose_ip(subnets.first(), call).await?;
+        let varies = has_others || reserve_or_choose_ip;
         let mut attempt = match self.known.next_attempt(token) {
             Some(attempt) => attempt,
-            None if !varies || !self.created_by_another_manager(kinds.len() > 1 || chooses_ip).await? => {
+            None if !varies || !self.created_by_another_manager(kinds.len() > 1 || reserve_or_choose_ip).await? => {
                 Attempt::default()
             }
             None => return Ok(()),
@@ -285,7 +285,7 @@ impl Creation<'_> {
         let mut tried = Vec::new();
         while let Some((kind, subnet)) = options.get(attempt.option).copied() {
             if let (Some(subnet), None) = (subnet, attempt.ip)
-                && self.chooses_ip(Some(subnet), call).await?
+                && self.reserve_or_choose_ip(Some(subnet), call).await?
             {
                 attempt.ip = Some(self.choose_ip(subnet, &tried).await?);
             }
@@ -330,9 +330,9 @@ impl Creation<'_> {
     }
 
     /// True if Kit chooses a free IP address of the subnet, because EC2 might assign a member's. A member gets its own in any case.
-    async fn chooses_ip(&self, subnet: Option<&Subnet>, call: &GuardedCall<'_>) -> Result<bool, Outcome> {
+    async fn reserve_or_choose_ip(&self, subnet: Option<&Subnet>, call: &GuardedCall<'_>) -> Result<bool, Outcome> {
         let Some(subnet) = subnet else { return Ok(false) };
-        let reserved = self.reserve_pinned(subnet, call).await;
+        let reserved = self.reserve_member_ips(subnet, call).await;
         Ok(self.request.ip.is_none() && !reserved?)
     }
 

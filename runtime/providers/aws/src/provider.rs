@@ -207,19 +207,28 @@ impl AwsProvider {
             .map(|(_, bytes)| Arc::clone(bytes))
     }
 
-    async fn execute(&self, uid: &ClusterUid, order: &Call, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
+    async fn execute(&self, uid: &ClusterUid, provider_call: &Call, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let connection = self.connection().await;
         let (known, cluster) = (&self.known, self.cluster.as_str());
-        match &order.action {
+        match &provider_call.action {
             Action::CreateResource { address, instance, content, changes, token } => {
                 let changes = *changes;
-                let creation =
-                    resources::Creation { connection, known, cluster, uid, address, instance, content, changes, token };
+                let creation = resources::ResourceCreation {
+                    connection,
+                    known,
+                    cluster,
+                    uid,
+                    address,
+                    instance,
+                    content,
+                    changes,
+                    token,
+                };
                 creation.run(call).await
             }
             Action::CreateVolume { address, generation, properties, machine, ip, snapshot, token } => {
                 let (generation, ip) = (*generation, *ip);
-                let creation = volumes::Creation {
+                let creation = volumes::VolumeCreation {
                     connection,
                     known,
                     cluster,
@@ -235,22 +244,34 @@ impl AwsProvider {
                 creation.run(call).await
             }
             Action::TakeSnapshot { volume, since_wall_ms, keep } => {
-                let taking = snapshots::SnapshotRequest { connection, cluster, uid, address: &order.address, volume };
+                let taking =
+                    snapshots::SnapshotRequest { connection, cluster, uid, address: &provider_call.address, volume };
                 taking.take(*since_wall_ms, *keep as usize, call).await
             }
             Action::CreateMachine(request) => {
                 let revision = self.revision_for(&request.boot);
                 let revision = revision.as_deref();
-                let authority = order.authority;
+                let authority = provider_call.authority;
                 let (kitc, release) = (self.kitc.as_ref(), self.release.as_ref());
-                let creation =
-                    machines::Creation { connection, known, cluster, uid, request, authority, revision, kitc, release };
+                let creation = machines::InstanceLaunch {
+                    connection,
+                    known,
+                    cluster,
+                    uid,
+                    request,
+                    authority,
+                    revision,
+                    kitc,
+                    release,
+                };
                 creation.run(call).await
             }
             Action::StartMachine { machine } => connection.start(machine, call).await,
             Action::RebootMachine { machine } => connection.reboot(machine, call).await,
             Action::TerminateMachine { machine } => connection.terminate(machine, call).await,
-            Action::AttachVolume { volume, machine } => connection.attach(&order.address, volume, machine, call).await,
+            Action::AttachVolume { volume, machine } => {
+                connection.attach(&provider_call.address, volume, machine, call).await
+            }
             Action::ForceDetach { volume, machine } => connection.force_detach(volume, machine, call).await,
             Action::MarkFormed { volume } => connection.note(volume, tags::FORMED, "true", call).await,
             Action::ChangeVolume { volume, properties } => connection.change_volume(volume, properties, call).await,
@@ -266,7 +287,8 @@ impl AwsProvider {
             | Action::SetRole { .. }
             | Action::SetLabels { .. }
             | Action::RemoveNode { .. } => {
-                let why = format!("\"{}\" is a request for the Swarm, not for the provider", order.action.verb());
+                let why =
+                    format!("\"{}\" is a request for the Swarm, not for the provider", provider_call.action.verb());
                 Err(refused(ErrorClass::Fatal, "NotTheProviders", why))
             }
         }

@@ -18,7 +18,7 @@ use crate::references::{IdCache, list, of_network, text};
 use crate::tags::{self, ResourceTag};
 
 /// Inputs for creating a resource.
-pub(crate) struct Creation<'a> {
+pub(crate) struct ResourceCreation<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
@@ -51,7 +51,7 @@ pub(crate) fn can_change(from: &Instance, to: &Instance) -> bool {
         && names.all(|name| fields.contains(&name.as_str()) || from.properties.get(name) == to.properties.get(name))
 }
 
-impl Creation<'_> {
+impl ResourceCreation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
     pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let resources = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
@@ -81,7 +81,7 @@ impl Creation<'_> {
         match self.instance.kind.as_str() {
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 // Until the end, it has neither configuration, so that the former one can be applied again.
-                let mark = Creation { content: &"changing".into(), ..*self }.mark()?;
+                let mark = ResourceCreation { content: &"changing".into(), ..*self }.mark()?;
                 done(call, self.connection.writer.create_tags().resources(id).tags(mark).send()).await?;
                 // In this order, a port with another range of addresses is never closed.
                 self.finish(id, call).await?;

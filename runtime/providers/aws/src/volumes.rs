@@ -36,7 +36,7 @@ pub(crate) struct MemberVolume {
 }
 
 /// Inputs for creating a volume.
-pub(crate) struct Creation<'a> {
+pub(crate) struct VolumeCreation<'a> {
     pub(crate) connection: &'a Connection,
     pub(crate) known: &'a IdCache,
     pub(crate) cluster: &'a str,
@@ -52,7 +52,7 @@ pub(crate) struct Creation<'a> {
     pub(crate) token: &'a Token,
 }
 
-impl Creation<'_> {
+impl VolumeCreation<'_> {
     pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let (of, machine) = ((self.cluster, self.uid), &self.machine.properties);
         let subnets = self.known.subnets_for(self.connection, of, machine, self.ip).await?;

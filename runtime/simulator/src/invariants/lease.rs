@@ -122,7 +122,7 @@ fn by_operator(input: &CheckInput<'_>, sent: &SentCall, purpose: Purpose, author
 
 /// Checks that an operator may terminate the machine of the only manager.
 fn in_outage(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
-    let group = input.history.spec().and_then(|spec| spec.leader_group());
+    let group = input.history.spec().and_then(|spec| spec.manager_group());
     if group.is_none_or(|group| group.members.as_slice() != [address.clone()]) || input.cloud.voters().len() > 1 {
         return Err("although it is not the only manager".to_owned());
     }

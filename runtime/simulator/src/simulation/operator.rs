@@ -333,7 +333,7 @@ impl Simulation {
 
     /// Continues `kitc apply --allow-outage`: terminates the only manager's machine and creates it again.
     fn replace_only_manager(&mut self) {
-        if self.operator.wanted.leader_group().is_none_or(|group| group.count > 1) {
+        if self.operator.wanted.manager_group().is_none_or(|group| group.count > 1) {
             self.operator.outage = None;
             return;
         }

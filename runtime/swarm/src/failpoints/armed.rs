@@ -25,7 +25,7 @@ const OTHERS_WRITE: u32 = 0o022;
 /// The last armed line, and the number of its passes.
 static PASSES: Mutex<(String, u32)> = Mutex::new((String::new(), 0));
 
-pub(super) fn pass(point: Point, detail: &str) {
+pub(super) fn fail_point(point: Point, detail: &str) {
     let directory: &Path = &DIRECTORY;
     if !directory.is_dir() || !is_private(directory) {
         return;

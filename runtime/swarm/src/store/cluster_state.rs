@@ -8,7 +8,7 @@ use kit_model::{ClusterState, CommitResult, StateError, StateVersion, StoreError
 
 use super::{StoredConfig, Written, inspect_within, relabel};
 use crate::engine::{CALL_TIMEOUT, Engine, QUERY_TIMEOUT};
-use crate::failpoints::{Point, pass};
+use crate::failpoints::{Point, fail_point};
 use crate::names::Names;
 
 /// The label with the cluster state.
@@ -58,7 +58,7 @@ pub(crate) async fn create(engine: &Engine, names: &Names, cluster_state: &Clust
     };
     match super::create(engine, spec).await {
         Ok(_) => {
-            pass(Point::FirstStateWritten, "");
+            fail_point(Point::FirstStateWritten, "");
             confirmed(engine, names, cluster_state).await
         }
         Err(error) if error.is_conflict() => CommitResult::Stale,
@@ -86,7 +86,7 @@ pub(crate) async fn update(
     };
     match relabel(engine, &kept, labels).await {
         Written::Done => {
-            pass(Point::StateWritten, cluster_state.lease.word());
+            fail_point(Point::StateWritten, cluster_state.lease.word());
             confirmed(engine, names, cluster_state).await
         }
         Written::Stale => CommitResult::Stale,

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kit_conformance::SwarmWorld as _;
 use kit_model::{
-    Address, ClusterState, CommitResult, LeaderDetector as _, Leadership, SpecStore as _, StateVersion, StoreError,
+    Address, ClusterState, CommitResult, LeaderDetector as _, Leadership, StateStore as _, StateVersion, StoreError,
     Versioned,
 };
 use kit_swarm::ManagerEngine;

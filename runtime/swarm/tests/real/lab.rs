@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use async_trait::async_trait;
 use kit_conformance::{StoreWorld, SwarmWorld};
 use kit_model::{
-    Address, ClusterState, ClusterUid, CommitResult, LeaderDetector as _, Leadership, SpecStore, SwarmControl as _,
+    Address, ClusterState, ClusterUid, CommitResult, LeaderDetector as _, Leadership, StateStore, SwarmControl as _,
 };
 use kit_swarm::{Engine, ManagerEngine, ServiceCommands};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -227,7 +227,7 @@ pub(crate) struct Store<'a> {
 }
 
 impl StoreWorld for Store<'_> {
-    fn store(&self) -> &dyn SpecStore {
+    fn store(&self) -> &dyn StateStore {
         &self.store
     }
 }

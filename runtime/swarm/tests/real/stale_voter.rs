@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use kit_conformance::SwarmWorld as _;
 use kit_model::{
     Action, Address, Authority, Availability, Call, CallId, CommitResult, Epoch, Node, NodeRole, NodeState, Outcome,
-    SpecStore as _, SwarmControl, SwarmView,
+    StateStore as _, SwarmControl, SwarmView,
 };
 use kit_swarm::ManagerEngine;
 use tokio::time::sleep;

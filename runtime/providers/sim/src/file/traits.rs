@@ -9,7 +9,7 @@ use kit_graph::Instance;
 use kit_model::{
     Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
     Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider, ProviderError, RevisionId, Snapshot,
-    SpecStore, StateVersion, StoreError, SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
+    StateStore, StateVersion, StoreError, SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};
@@ -260,7 +260,7 @@ impl SwarmControl for SimMember {
 }
 
 #[async_trait]
-impl SpecStore for SimMember {
+impl StateStore for SimMember {
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, StoreError> {
         self.query_cloud(SimCloud::cluster_state)?
     }

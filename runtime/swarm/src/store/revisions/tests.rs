@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use kit_conformance::StoreWorld;
-use kit_model::{ClusterState, CommitResult, SpecStore};
+use kit_model::{ClusterState, CommitResult, StateStore};
 use serde_json::{Value, json};
 
 use super::*;
@@ -97,7 +97,7 @@ fn world() -> World {
 }
 
 impl StoreWorld for World {
-    fn store(&self) -> &dyn SpecStore {
+    fn store(&self) -> &dyn StateStore {
         &self.store
     }
 }
