@@ -7,7 +7,6 @@ use super::{ErrorSite, Evaluator, Invariants, MAX_ELEMENTS};
 use crate::codes;
 use crate::diagnostics;
 use crate::hir::{ExprId, ForItem, Item};
-use crate::report::DiagnosticExt as _;
 use crate::value::{Data, Origin, Value, ValueMap};
 
 impl<'a> Evaluator<'a> {
@@ -59,9 +58,7 @@ impl<'a> Evaluator<'a> {
                     }
                     if let Some(first) = entries.get(text) {
                         let (span, first) = (self.program.expr_span(module, *key), self.origin_span(first.origin));
-                        let is_repeated = first == self.origin_span(value.origin);
-                        let help = is_repeated.then(|| "the `for` produces this key twice".to_owned());
-                        self.report.push(|_| diagnostics::field_twice(span, first, text).maybe_help(help));
+                        self.report.push(|_| diagnostics::field_twice(span, first, text));
                         return Err(Value::new(Data::Error, value.origin));
                     }
                     if entries.len() >= MAX_ELEMENTS {

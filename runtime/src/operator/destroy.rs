@@ -59,7 +59,7 @@ impl Operator {
     ) -> Result<DestroyPlan, OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
         let inventory = self.list_complete(&cluster_claim.uid, spec).await?;
-        are_ours(volumes, &inventory)?;
+        check_volumes(volumes, &inventory)?;
         let mut planned = DestroyPlan::default();
         for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
             planned.machines.push((machine.ownership.address.clone(), machine.id.clone()));
@@ -109,7 +109,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Destroyed, OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
-        are_ours(volumes, &self.list_complete(&cluster_claim.uid, spec).await?)?;
+        check_volumes(volumes, &self.list_complete(&cluster_claim.uid, spec).await?)?;
         self.stop_healing(&cluster_claim.uid, spec, progress).await?;
         let mut attempts = RetryTracker::default();
         // A resource that is still in use is deleted again after a pause.
@@ -167,8 +167,8 @@ impl Operator {
     async fn stop_healing(&self, uid: &ClusterUid, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
         let mut managers = BTreeSet::new();
         // One listing may lack a manager whose controller would repair the cluster during its destruction.
-        for observe in 0..CONFIRMING_LISTINGS {
-            if observe > 0 {
+        for listing in 0..CONFIRMING_LISTINGS {
+            if listing > 0 {
                 progress.waits_for("a second check that no manager runs");
                 sleep(Duration::from_millis(self.backend.policy().absence_ms)).await;
             }
@@ -177,7 +177,7 @@ impl Operator {
             if !inventory.complete || !no_manager_runs(spec, &inventory) {
                 break;
             }
-            if inventory.strong || observe + 1 == CONFIRMING_LISTINGS {
+            if inventory.strong || listing + 1 == CONFIRMING_LISTINGS {
                 return Ok(());
             }
         }
@@ -234,13 +234,21 @@ impl Operator {
     }
 }
 
-/// Checks that volumes belong to the cluster.
-fn are_ours(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<(), OperatorError> {
-    match volumes.iter().find(|id| !inventory.all_volumes().any(|volume| volume.id == **id)) {
-        None => Ok(()),
-        Some(unknown) => Err(OperatorError::new(codes::NOT_NAMED, format!("the cluster has no volume {unknown}"))
-            .with_help("`kitc status` shows the IDs of its volumes")),
+/// Checks that volumes belong to the cluster, and that their hosts answer. The volume of a silent host has a provisional ID.
+fn check_volumes(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<(), OperatorError> {
+    for id in volumes {
+        let Some(volume) = inventory.all_volumes().find(|volume| volume.id == *id) else {
+            return Err(OperatorError::new(codes::NOT_NAMED, format!("the cluster has no volume {id}"))
+                .with_help("`kitc status` shows the IDs of its volumes"));
+        };
+        let address = &volume.ownership.address;
+        if inventory.machines_of(address).any(|machine| inventory.is_unreachable(&machine.id)) {
+            let why = format!("cannot delete the volume of {address}: its host does not answer");
+            return Err(OperatorError::new(codes::NOT_ALL_SEEN, why)
+                .with_help("nothing was changed; when the host answers, `kitc status` shows the ID of its volume"));
+        }
     }
+    Ok(())
 }
 
 /// Error for an incomplete listing.
@@ -264,4 +272,28 @@ fn no_manager_runs(spec: &Spec, inventory: &Inventory) -> bool {
 fn managers_of<'a>(spec: &'a Spec, inventory: &'a Inventory) -> impl Iterator<Item = &'a Machine> {
     let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
     members.flat_map(|address| inventory.machines_of(address)).filter(|machine| !machine.state.is_terminal())
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::{Generation, HostProblem, MachineState, OwnershipTags, Token, Volume};
+
+    use super::*;
+
+    #[test]
+    fn volume_of_a_silent_host_cannot_be_named() {
+        let (uid, address, content) = ("u".into(), "managers.m1".into(), "c".into());
+        let ownership = OwnershipTags { uid, address, generation: Generation(0), content, token: Token::new("t") };
+        let machine =
+            Machine { id: "host".into(), ownership: ownership.clone(), state: MachineState::Unknown, ip: None };
+        let volume = Volume { id: "disk".into(), ownership, state: VolumeState::Unknown, formed: true };
+        let mut inventory = Inventory { machines: vec![machine], volumes: vec![volume], ..Inventory::default() };
+        let named = ["disk".into()].into();
+        assert!(check_volumes(&named, &inventory).is_ok(), "EC2 reports a failed volume like this");
+
+        let problem = HostProblem::Unreachable { why: "timeout".to_owned(), has_power: false };
+        inventory.problems.insert("host".into(), problem);
+        let error = check_volumes(&named, &inventory).unwrap_err();
+        assert_eq!(error.message, "cannot delete the volume of managers.m1: its host does not answer");
+    }
 }
