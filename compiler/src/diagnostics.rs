@@ -16,7 +16,7 @@ fn expected(subject: &str, expected: &str, found: &str) -> String {
 
 // Names
 
-/// Common names of other languages.
+/// Common functions of other languages.
 const HINTS: [(&str, &str); 6] = [
     ("file", "use a data source: `metadata file { name(path: string): string }`, then `meta.file.name(\"path\")`"),
     ("merge", "use `value with { name = … }`"),
@@ -48,19 +48,18 @@ fn synonym(name: &str, is_type: bool) -> Option<&'static str> {
     synonyms.find(|(other, _)| other.eq_ignore_ascii_case(name)).map(|(_, own)| *own)
 }
 
-/// `help` is used if no known name is similar.
 pub(crate) fn undefined<'n>(
     names: &mut Suggester<'_>,
     span: Span,
     name: &str,
     known: impl IntoIterator<Item = &'n str> + Clone,
-    help: &str,
+    is_called: bool,
 ) -> Diagnostic {
     let error = Diagnostic::error(codes::UNDEFINED, span, format!("undefined name `{name}`"));
     if let Some(own) = synonym(name, false) {
         return error.with_help(format!("use `{own}`")).with_fix(span, own, true);
     }
-    if let Some((_, help)) = HINTS.iter().find(|(hint, _)| *hint == name) {
+    if let Some((_, help)) = HINTS.iter().find(|(hint, _)| is_called && *hint == name) {
         return error.with_help(*help);
     }
     if let Some(module) = stdlib::MODULES.iter().find(|module| module.name == name) {
@@ -72,7 +71,11 @@ pub(crate) fn undefined<'n>(
         };
     }
     let error = names.suggest(error, name, known, "");
-    if error.help.is_none() { error.with_help(help) } else { error }
+    match error.help {
+        Some(_) => error,
+        None if is_called => error.with_help("declare it with `fn`"),
+        None => error.with_help("declare it with `let` or `param`; a string needs quotes"),
+    }
 }
 
 /// `name` is the first word of the string.

@@ -69,7 +69,9 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
                 }
                 Expected::Block if own == "." => diagnostic.with_help("a resource has only its name, such as `net`"),
                 Expected::Role => diagnostic.with_help("use `group name: swarm.Worker { … }`"),
-                Expected::Message if matches!(own, "and" | "or") => with_hint(diagnostic, text, start, end, span),
+                Expected::Message if matches!(own, "and" | "or") && !text[end..].trim_start().starts_with('"') => {
+                    with_hint(diagnostic, text, start, end, span)
+                }
                 Expected::Message => diagnostic.with_help("`else \"…\"` is shown if the condition is false"),
                 _ => or_stray_character(diagnostic, own),
             }
@@ -174,7 +176,7 @@ pub(crate) fn diagnostic(error: &SyntaxError, text: &str, source: SourceId) -> D
 }
 
 /// Help for a `=` among the elements in brackets.
-const UNCLOSED_BEFORE: &str = "arguments and elements have no names; before a field, close the bracket";
+const UNCLOSED_BEFORE: &str = "arguments have no names; use `==` to compare, or close the bracket before a field";
 
 fn expectation(expected: Expected) -> (Code, &'static str) {
     match expected {
@@ -230,7 +232,7 @@ const HINTS: &[(&str, Code, &str, Option<&str>)] = &[
     ("%", codes::FOREIGN_OPERATOR, "use `a.mod(b)`; a percentage is one word: `25%`", None),
     ("/", codes::FOREIGN_OPERATOR, "use `a.div(b)`", None),
     ("?", codes::FOREIGN_OPERATOR, "use `if condition then a else b`", None),
-    ("if", codes::FOREIGN_OPERATOR, "use `if condition then a else b`", None),
+    ("if", codes::FOREIGN_OPERATOR, "the condition comes first: `if c then a else b`, or `if c { … }`", None),
     ("..", codes::FOREIGN_OPERATOR, "use `1..=3`, which includes both ends", None),
     ("${", codes::EXPECTED_VALUE, "outside of a string, use the name without `${` and `}`", None),
     ("'", codes::STRAY_CHARACTER, "strings have double quotes", None),

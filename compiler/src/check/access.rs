@@ -164,13 +164,10 @@ impl Checker<'_> {
         let (key, element) = match self.program.strip(&base_ty).clone() {
             Ty::List(element) => (Ty::Int, (*element).clone()),
             Ty::Map(value) => (Ty::Str, (*value).clone()),
-            Ty::Members(def) if matches!(self.program.expr(module, index), Expr::Int(_)) => {
-                let (span, group) = (self.program.expr_span(module, index), self.program.path_of(def));
-                self.mark_error(module, index);
-                self.report.push(|_| diagnostics::member_by_position(span, &group));
-                (Ty::Error, Ty::Error)
+            Ty::Members(def) => {
+                self.member_id(module, def, index);
+                return Ty::Member(def);
             }
-            Ty::Members(def) => (Ty::Str, Ty::Member(def)),
             Ty::Error => (Ty::Error, Ty::Error),
             Ty::Secret(_) => {
                 let span = self.program.expr_span(module, base);
@@ -186,6 +183,20 @@ impl Checker<'_> {
         };
         self.check(module, index, &key, ValueContext::Unnamed);
         element
+    }
+
+    /// Checks the index of `members`. A number is a position, which quotes would not correct.
+    fn member_id(&mut self, module: u16, group: DefRef, index: ExprId) {
+        let (program, found) = (self.program, self.infer(module, index));
+        if program.fits(&found, &Ty::Str) {
+            return;
+        }
+        if !program.fits(&found, &Ty::Int) {
+            return self.mismatch(module, index, &Ty::Str, &found, ValueContext::Unnamed);
+        }
+        self.mark_error(module, index);
+        let span = program.expr_span(module, index);
+        self.report.push(|_| diagnostics::member_by_position(span, &program.path_of(group)));
     }
 }
 

@@ -100,8 +100,7 @@ impl Evaluator<'_> {
         if let Some(known) = self.instance_of.get(&(resource.def, entry)) {
             return Some(*known);
         }
-        let depth =
-            self.enclosing_instance(resource.def.module).map_or(1, |enclosing_instance| enclosing_instance.depth + 1);
+        let depth = self.enclosing_instance(resource.def.module).map_or(1, |outer| outer.depth + 1);
         let address = self.address(resource);
         if depth > MAX_INSTANCE_DEPTH || self.instances.len() >= MAX_INSTANCES {
             let span = self.origin_span(origin);

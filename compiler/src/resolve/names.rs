@@ -126,13 +126,12 @@ impl Resolver<'_> {
         }
     }
 
-    /// Returns the first module of the file that defines a name.
+    /// Returns the only module of the file that defines a name.
     fn module_with(&self, name: Name) -> Option<Name> {
         let defines = |module: u16| matches!(self.program.module(module).by_name.get(&name), Some(Binding::Def(_)));
-        let mut bindings = self.by_name.iter().chain(self.outer.iter().flat_map(|outer| outer.by_name));
-        bindings
-            .find(|(_, it)| matches!(it, Binding::Module(Some(module), _) if defines(*module)))
-            .map(|(name, _)| *name)
+        let bindings = self.by_name.iter().chain(self.outer.iter().flat_map(|outer| outer.by_name));
+        let mut modules = bindings.filter(|(_, it)| matches!(it, Binding::Module(Some(module), _) if defines(*module)));
+        modules.next().filter(|_| modules.next().is_none()).map(|(name, _)| *name)
     }
 
     /// Reports an undefined name, once in a file, unless a declaration with a syntax error may declare it.
@@ -156,8 +155,6 @@ impl Resolver<'_> {
         }
         let is_called =
             written.token().parent_ancestors().nth(1).is_some_and(|node| node.kind() == SyntaxKind::CALL_EXPR);
-        let help =
-            if is_called { "declare it with `fn`" } else { "declare it with `let` or `param`; a string needs quotes" };
         let (scope, by_name, names) = (&self.scope, &self.by_name, &self.program.names);
         let known = scope.iter().map(|(name, _)| *name).chain(by_name.keys().copied()).map(|name| names.text(name));
         let is_known = |name: &str| known.clone().any(|known| known == name);
@@ -171,7 +168,7 @@ impl Resolver<'_> {
             }
             match field.as_ref().filter(|field| is_known(field.text()) && text.contains('_')) {
                 Some(field) => diagnostics::resource_by_type(span, text, field.text()),
-                None => diagnostics::undefined(names, span, text, known.clone(), help),
+                None => diagnostics::undefined(names, span, text, known.clone(), is_called),
             }
         });
     }
