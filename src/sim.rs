@@ -104,9 +104,9 @@ impl Sim {
             Verb::FailDocker(on) => on.inject("Docker Engine stopped", CloudFault::FailDocker, console),
             Verb::StartDocker(on) => on.inject("Docker Engine started", CloudFault::StartDocker, console),
             Verb::UnmanagedResource(on) => {
-                on.add_unmanaged("used by an unmanaged machine", CloudFault::UnmanagedResource, console)
+                on.inject_at_ip("used by an unmanaged machine", CloudFault::UnmanagedResource, console)
             }
-            Verb::Leave(on) => on.add_unmanaged("free again", CloudFault::RemoveUnmanaged, console),
+            Verb::Leave(on) => on.inject_at_ip("free again", CloudFault::RemoveUnmanaged, console),
             Verb::Status(seen) => seen.status(console),
         }
     }
@@ -123,7 +123,7 @@ impl TargetArgs {
         Ok(Exit::Fine)
     }
 
-    fn add_unmanaged(
+    fn inject_at_ip(
         &self,
         done: &str,
         fault: fn(std::net::IpAddr) -> CloudFault,
@@ -158,13 +158,13 @@ fn check_targets_exist(backend: &SimulatedBackend, texts: &[String], ips_too: bo
         }
         let near = known.iter().map(Address::as_str).chain([LEADER]);
         let near = near.map(|one| (strsim::damerau_levenshtein(one, text), one)).min();
-        let add_unmanaged = failure(format!("the simulated cloud has no machine {}", printable(text)));
+        let unknown = failure(format!("the simulated cloud has no machine {}", printable(text)));
         return Err(match near {
             // Suggest an address if at most a third of the text differs.
             Some((distance, one)) if distance <= text.chars().count().div_ceil(3) => {
-                add_unmanaged.with_help(format!("did you mean {one}?"))
+                unknown.with_help(format!("did you mean {one}?"))
             }
-            _ => add_unmanaged.with_help("`kitc sim status --all` lists all machines"),
+            _ => unknown.with_help("`kitc sim status --all` lists all machines"),
         });
     }
     Ok(())

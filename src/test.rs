@@ -201,7 +201,7 @@ impl Test {
         ran.findings.diagnostics.extend(run.findings.diagnostics);
         ran.findings.omitted += run.findings.omitted;
         ran.declared = run.declared;
-        let mut map_diagnostics = Findings::default();
+        let mut reported = Findings::default();
         for mut outcome in run.outcomes {
             let is_beside = joined.as_ref().is_some_and(|joined| joined.is_of_tests(outcome.span));
             let path = unit.tests.as_ref().filter(|_| is_beside).unwrap_or(&unit.file).clone();
@@ -221,8 +221,8 @@ impl Test {
                 std::mem::swap(&mut findings.sources, &mut ran.findings.sources);
                 drawing
             });
-            map_diagnostics.diagnostics.extend(findings.diagnostics);
-            map_diagnostics.omitted += findings.omitted;
+            reported.diagnostics.extend(findings.diagnostics);
+            reported.omitted += findings.omitted;
             ran.outcomes.push((path, outcome, TestOutput { passed, drawing }));
         }
         ran.is_wrong = ran.findings.has_errors();
@@ -231,8 +231,8 @@ impl Test {
                 // Only the first share reports errors in the file itself.
                 ran.findings.diagnostics.clear();
             }
-            ran.findings.diagnostics.extend(map_diagnostics.diagnostics);
-            ran.findings.omitted += map_diagnostics.omitted;
+            ran.findings.diagnostics.extend(reported.diagnostics);
+            ran.findings.omitted += reported.omitted;
         }
         ran
     }
@@ -252,21 +252,20 @@ impl Test {
         if ran.is_wrong {
             suites[0].error = Some(drawn(&ran.findings, false));
         }
-        for (path, outcome, map_diagnostics) in ran.outcomes {
-            *(if map_diagnostics.passed { &mut tally.passed } else { &mut tally.failed }) += 1;
-            let verdict = if map_diagnostics.passed { "ok     " } else { "FAILED " };
+        for (path, outcome, result) in ran.outcomes {
+            *(if result.passed { &mut tally.passed } else { &mut tally.failed }) += 1;
+            let verdict = if result.passed { "ok     " } else { "FAILED " };
             let name = printable(&outcome.name).replace(['\n', '\t'], " ");
             let file = files::display_path(&path);
             self.line(&format!("{verdict}{file}: {name}"), console)?;
-            if let Some((plain, colored)) = map_diagnostics.drawing.as_ref().filter(|_| self.reporting.is_for_people())
-            {
+            if let Some((plain, colored)) = result.drawing.as_ref().filter(|_| self.reporting.is_for_people()) {
                 let drawing = if console.color_err() { colored } else { plain };
                 let _ = writeln!(console.err(), "{drawing}");
             }
             if suites.last().is_none_or(|last| last.file != file) {
                 suites.push(suite(&path));
             }
-            let failure = map_diagnostics.drawing.filter(|_| !map_diagnostics.passed).map(|(plain, _)| plain);
+            let failure = result.drawing.filter(|_| !result.passed).map(|(plain, _)| plain);
             if let Some(last) = suites.last_mut() {
                 last.cases.push(Case { name, failure });
             }

@@ -31,10 +31,10 @@ pub fn tests_of(path: &Path) -> Option<PathBuf> {
 
 /// Error for a test file without a tested file.
 #[must_use]
-pub fn tested_file_missing(tests: &str, file: &str, original_span: Span) -> Diagnostic {
+pub fn tested_file_missing(tests: &str, file: &str, span: Span) -> Diagnostic {
     Diagnostic::error(
         codes::TESTED_FILE_MISSING,
-        original_span,
+        span,
         format!("`{tests}` contains tests of `{file}`, which does not exist"),
     )
     .with_help("a test file is in the same directory as the tested file: cluster.test.kit tests cluster.kit")
@@ -84,8 +84,8 @@ impl Joined {
 
     /// Returns true if a position is in the test file.
     #[must_use]
-    pub fn is_of_tests(&self, original_span: Span) -> bool {
-        original_span.source == self.root && original_span.start < self.tested_start
+    pub fn is_of_tests(&self, span: Span) -> bool {
+        span.source == self.root && span.start < self.tested_start
     }
 
     /// Maps a span of the joined text to the file that contains it.
@@ -94,8 +94,8 @@ impl Joined {
         if span.source != self.root || span.start < self.tested_start {
             return span;
         }
-        let original_span = |at: u32| at.saturating_sub(self.tested_start) + self.skipped;
-        Span { source: self.file, start: original_span(span.start), end: original_span(span.end) }
+        let offset = |at: u32| at.saturating_sub(self.tested_start) + self.skipped;
+        Span { source: self.file, start: offset(span.start), end: offset(span.end) }
     }
 
     /// Maps the spans of diagnostics to the two files.

@@ -177,7 +177,7 @@ pub struct MachineRequest {
     pub machine: Arc<Instance>,
     /// Hash of type and fields.
     pub content: ContentHash,
-    /// Fixed private IP address. Without one, the machine gets any address that is not in `pinned`.
+    /// Fixed private IP address. Without one, the machine gets any address that is not in `reserved_ips`.
     pub ip: Option<IpAddr>,
     /// IP addresses of members, which no other machine may get. They are not part of the hash.
     #[serde(rename = "pinned", default, skip_serializing_if = "BTreeSet::is_empty")]

@@ -419,8 +419,8 @@ impl Provider for SshProvider {
     }
 
     async fn check_hosts(&self, spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError> {
-        let compare_hosts = self.compare_hosts(spec).await.map_err(error)?;
-        Ok(compare_hosts.new.values().map(|host| (host.target.address.clone(), host.describe())).collect())
+        let hosts = self.compare_hosts(spec).await.map_err(error)?;
+        Ok(hosts.new.values().map(|host| (host.target.address.clone(), host.describe())).collect())
     }
 
     async fn prepare_hosts(&self, spec: &Spec, step: StepLog<'_>) -> Result<Vec<Address>, ProviderError> {

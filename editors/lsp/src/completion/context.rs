@@ -129,13 +129,13 @@ pub(crate) fn at(view: &View, end: u32) -> Option<Context> {
 
 fn field(view: &View, field: &SyntaxNode, token: &SyntaxToken) -> Option<Context> {
     // Values have their own nodes, so the first token of a field is its name.
-    let add_variables = field.parent()?;
+    let owner = field.parent()?;
     if field.first_token().as_ref() != Some(token) {
         return None;
     }
-    match add_variables.kind() {
+    match owner.kind() {
         SyntaxKind::FILE => Some(Context::new(Wanted::Declaration)),
-        SyntaxKind::BLOCK => block(view, &add_variables),
+        SyntaxKind::BLOCK => block(view, &owner),
         _ => None,
     }
 }

@@ -273,11 +273,11 @@ impl InstanceLaunch<'_> {
         };
         let has_others = options.len() > 1;
         let token = &self.request.token;
-        let reserve_or_choose_ip = self.reserve_or_choose_ip(subnets.first(), call).await?;
-        let varies = has_others || reserve_or_choose_ip;
+        let chooses_ip = self.reserve_or_choose_ip(subnets.first(), call).await?;
+        let varies = has_others || chooses_ip;
         let mut attempt = match self.known.next_attempt(token) {
             Some(attempt) => attempt,
-            None if !varies || !self.created_by_another_manager(kinds.len() > 1 || reserve_or_choose_ip).await? => {
+            None if !varies || !self.created_by_another_manager(kinds.len() > 1 || chooses_ip).await? => {
                 Attempt::default()
             }
             None => return Ok(()),

@@ -764,7 +764,7 @@ fn within_boundary(sid: &str, actions: &[&str], role: &str, provider: &Propertie
 const ADOPTED: [(&str, &str); 5] =
     [("i-", "instance"), ("igw-", "internet-gateway"), ("subnet-", "subnet"), ("vol-", "volume"), ("vpc-", "vpc")];
 
-/// Returns the policy of an importer, who may adopt the resources in `things` and no others.
+/// Returns the policy of an importer, who may adopt the resources in `adoptions` and no others.
 ///
 /// # Errors
 /// If a resource cannot be adopted, or the volume of an adopted machine is missing.

@@ -48,7 +48,7 @@ pub(super) async fn observe(device: &Path) -> Result<Content, String> {
     read.map_err(|error| error.to_string())?.map_err(|error| format!("it cannot be read: {error}"))
 }
 
-/// Reads the disk. `told` is the result of `blkid`.
+/// Reads the disk. `probe_result` is the result of `blkid`.
 fn read(device: &PathBuf, probe_result: Option<FoundDisk>) -> io::Result<Content> {
     let mut file = File::open(device)?;
     let bytes = file.seek(SeekFrom::End(0))?;
