@@ -43,8 +43,8 @@ impl History {
                     let groups: Vec<String> =
                         entry.groups.iter().map(|(name, count)| format!("{name} {count}")).collect();
                     let asks = if groups.is_empty() { "cannot be read".to_owned() } else { groups.join(", ") };
-                    let placeholder = if index + 1 == history.len() { "initial" } else { "-" };
-                    let when = entry.at_wall_ms.map_or_else(|| placeholder.to_owned(), date_and_minute);
+                    let unknown_time = if index + 1 == history.len() { "initial" } else { "-" };
+                    let when = entry.at_wall_ms.map_or_else(|| unknown_time.to_owned(), date_and_minute);
                     let by = entry.by.as_ref().map(|by| format!("  by {by}")).unwrap_or_default();
                     let line = format!("{mark} {}  {when:<17}  {asks}{by}", entry.revision.short());
                     writeln!(console.out(), "{}", printable_line(&line))?;

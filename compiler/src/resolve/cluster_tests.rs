@@ -16,7 +16,7 @@ impl Resolver<'_> {
         let written = test.name()?;
         let name_span = Self::text_span(&written);
         let name = self.test_name(&written, name_span, others);
-        let given = self.block(test.given());
+        let parameters = self.block(test.given());
         let mut lets = Vec::new();
         let mut items = Vec::new();
         let mut fails_with = None;
@@ -36,7 +36,7 @@ impl Resolver<'_> {
                 ast::TestItem::Field(field) => self.test_field(&field, &mut fails_with),
             }
         }
-        Some(TestDecl { name: name?, name_span, parameters: given, lets, items, fails_with })
+        Some(TestDecl { name: name?, name_span, parameters, lets, items, fails_with })
     }
 
     fn test_name(&mut self, written: &ast::StringExpr, span: TextSpan, others: &[TestDecl]) -> Option<Rc<str>> {

@@ -9,6 +9,7 @@ mod clock;
 mod cluster_state;
 mod codes;
 mod event;
+mod guarded_call;
 mod identity;
 mod inventory;
 mod metadata;
@@ -34,6 +35,7 @@ pub use cluster_state::{
 };
 pub use codes::{ConditionPage, REASONS};
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
+pub use guarded_call::GuardedCall;
 pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, RevisionId, SnapshotId,
     Token, VolumeId,

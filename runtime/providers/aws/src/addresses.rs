@@ -6,13 +6,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use aws_sdk_ec2::types::SubnetCidrReservationType;
 use ipnet::{IpNet, Ipv4Net};
-use kit_model::{Authority, ErrorClass, Outcome, Token};
+use kit_model::{Authority, ErrorClass, GuardedCall, Outcome, Token};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::{PAGE, filter};
 use crate::machines::InstanceLaunch;
-use crate::provider::{GuardedCall, send_request};
+use crate::provider::send_request;
 use crate::subnets::Subnet;
 
 /// Number of addresses at the start of a subnet that EC2 reserves. It also reserves the last one.

@@ -7,12 +7,12 @@ use std::collections::BTreeMap;
 
 use aws_sdk_ec2::types::{Filter, Tag};
 use kit_graph::{Properties, Value, parse_bytes};
-use kit_model::{Address, ClusterUid, Generation, ProviderError, ResourceSpec, Spec, Token};
+use kit_model::{Address, ClusterUid, Generation, GuardedCall, ProviderError, ResourceSpec, Spec, Token};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 use crate::listing::filter;
-use crate::provider::{GuardedCall, send_request};
+use crate::provider::send_request;
 use crate::references::text;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceTag, Tags};

@@ -7,13 +7,13 @@
 use std::time::Duration;
 
 use aws_sdk_iam::types::{Role, Tag};
-use kit_model::{ClusterClaim, ClusterUid, ContentHash, Outcome, ProviderError, Spec};
+use kit_model::{ClusterClaim, ClusterUid, ContentHash, GuardedCall, Outcome, ProviderError, Spec};
 use tokio::time::sleep;
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 use crate::policy;
-use crate::provider::{GuardedCall, send_request};
+use crate::provider::send_request;
 use crate::tags;
 
 /// Maximum length of a role's name.

@@ -11,13 +11,13 @@ use aws_sdk_elasticloadbalancingv2::types::{
     TargetDescription, TargetGroup, TargetGroupAttribute, TargetHealthStateEnum, TargetTypeEnum,
 };
 use kit_graph::{Properties, Value};
-use kit_model::{ErrorClass, LoadBalancer, MachineId, Outcome, ResourceId, TargetState};
+use kit_model::{ErrorClass, GuardedCall, LoadBalancer, MachineId, Outcome, ResourceId, TargetState};
 use tokio::time::timeout;
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::filter;
-use crate::provider::{GuardedCall, done, sent};
+use crate::provider::{done, sent};
 use crate::references::{int, list, of_network, text};
 use crate::resources::{ResourceCreation, id_of};
 use crate::tags;

@@ -17,7 +17,7 @@ use base64::engine::general_purpose::STANDARD;
 use kit_graph::{Properties, Script, Value, parse_bytes};
 use kit_model::{
     Address, Authority, BootDisk, BootDocument, CallError, ClusterUid, ContentHash, DataDisk, Epoch, ErrorClass,
-    MachineId, MachineRequest, Outcome, OwnershipTags,
+    GuardedCall, MachineId, MachineRequest, Outcome, OwnershipTags,
 };
 
 use crate::cluster_claim;
@@ -25,7 +25,7 @@ use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::listing::filter;
 use crate::policy::types_of;
-use crate::provider::{GuardedCall, done, send_request};
+use crate::provider::{done, send_request};
 use crate::references::{Attempt, IdCache, int, of_network, text};
 use crate::subnets::{Subnet, rotate};
 use crate::tags::{self, ResourceTag};

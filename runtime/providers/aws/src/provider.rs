@@ -16,8 +16,8 @@ use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, Inventory, MachineRequest,
-    Now, Outcome, Provider, ProviderError, RevisionId, Snapshot, Spec, VolumeId,
+    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, GuardedCall, Inventory,
+    MachineRequest, Now, Outcome, Provider, ProviderError, RevisionId, Snapshot, Spec, VolumeId,
 };
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{OnceCell, mpsc, oneshot};
@@ -387,49 +387,7 @@ tokio::task_local! {
     static ADMISSION: mpsc::UnboundedSender<oneshot::Sender<bool>>;
 }
 
-/// Admission of one call.
-///
-/// A request that changes something is sent only if the lease guard admits it: the guard is asked after signing, right before the first
-/// byte. If it refuses a request, the outcome of the call depends on whether an earlier request of the call was sent.
-pub(crate) struct GuardedCall<'a> {
-    admission: Admission<'a>,
-    changed: bool,
-}
-
-impl<'a> GuardedCall<'a> {
-    pub(crate) const fn by(admission: Admission<'a>) -> Self {
-        Self { admission, changed: false }
-    }
-
-    /// Returns an admission for additional requests that leave nothing unfinished.
-    pub(crate) const fn aside(&self) -> Self {
-        Self { admission: self.admission, changed: false }
-    }
-
-    /// Asks the guard, right before a request is sent.
-    ///
-    /// # Errors
-    /// If the guard refuses: `NotSent` for the first request of the call, `Unknown` for a later one.
-    pub(crate) fn check_lease(&mut self) -> Result<(), Outcome> {
-        match (self.admission)() {
-            Ok(()) => {
-                self.changed = true;
-                Ok(())
-            }
-            Err(why) => Err(self.unsent(Outcome::NotSent(why))),
-        }
-    }
-
-    /// Returns the outcome of the call if one of its requests was not sent.
-    pub(crate) fn unsent(&self, outcome: Outcome) -> Outcome {
-        match outcome {
-            Outcome::NotSent(why) if self.changed => Outcome::Unknown(format!("started, but not finished: {why}")),
-            outcome => outcome,
-        }
-    }
-}
-
-/// Sends a request once.
+/// Sends a request once. The lease guard is asked after signing, right before the first byte.
 ///
 /// # Errors
 /// The outcome of the call. [`Outcome::Done`] if there was nothing to do.
@@ -577,21 +535,7 @@ fn only_reads(body: &[u8]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicBool, Ordering};
-
     use super::*;
-
-    #[test]
-    fn refusal_after_first_request_is_unknown() {
-        let over = AtomicBool::new(true);
-        let gate = || if over.load(Ordering::SeqCst) { Err("it is over".to_owned()) } else { Ok(()) };
-        let mut call = GuardedCall::by(&gate);
-        assert_eq!(call.check_lease(), Err(Outcome::NotSent("it is over".to_owned())));
-        over.store(false, Ordering::SeqCst);
-        assert_eq!(call.check_lease(), Ok(()));
-        over.store(true, Ordering::SeqCst);
-        assert!(matches!(call.check_lease(), Err(Outcome::Unknown(why)) if why.ends_with("it is over")));
-    }
 
     #[test]
     fn only_read_actions_skip_the_guard() {

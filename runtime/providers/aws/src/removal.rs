@@ -1,12 +1,12 @@
 //! Deletion of the declared resources when a cluster is destroyed: in reverse order of their creation, and only those with the tags of the
 //! cluster.
 
-use kit_model::{Address, ClusterUid, Outcome, ProviderError};
+use kit_model::{Address, ClusterUid, GuardedCall, Outcome, ProviderError};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 use crate::listing::filter;
-use crate::provider::{GuardedCall, send_request};
+use crate::provider::send_request;
 
 /// Sends a request of the operator. A resource that is already gone is no error.
 macro_rules! call {

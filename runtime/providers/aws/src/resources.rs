@@ -8,12 +8,12 @@ use aws_sdk_ec2::types::{
     AvailabilityMode, IpPermission, IpRange, Ipv6Range, NatGatewayState, ResourceType, Tag, UserIdGroupPair,
 };
 use kit_graph::{Instance, Value, parse_bytes};
-use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, Outcome, Token, VOLUME};
+use kit_model::{Address, ClusterUid, ContentHash, ErrorClass, GuardedCall, Outcome, Token, VOLUME};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, refused};
 use crate::load_balancers::LOAD_BALANCER;
-use crate::provider::{GuardedCall, done, send_request, sent};
+use crate::provider::{done, send_request, sent};
 use crate::references::{IdCache, list, of_network, text};
 use crate::tags::{self, ResourceTag};
 

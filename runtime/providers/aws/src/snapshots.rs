@@ -5,12 +5,12 @@ use std::cmp::Reverse;
 
 use aws_sdk_ec2::primitives::{DateTime, DateTimeFormat};
 use aws_sdk_ec2::types::{self as ec2, ResourceType, SnapshotState};
-use kit_model::{Address, ClusterUid, Outcome, Snapshot, SnapshotId, VolumeId};
+use kit_model::{Address, ClusterUid, GuardedCall, Outcome, Snapshot, SnapshotId, VolumeId};
 
 use crate::connection::Connection;
 use crate::errors::Failure;
 use crate::listing::{filter, wall_ms};
-use crate::provider::{GuardedCall, done, sent};
+use crate::provider::{done, sent};
 use crate::tags;
 
 /// Inputs for a snapshot.

@@ -6,14 +6,14 @@ use std::net::IpAddr;
 use aws_sdk_ec2::types::{self as ec2, ResourceType, VolumeAttachmentState, VolumeModificationState, VolumeType};
 use kit_graph::{Instance, Properties, Value, parse_bytes};
 use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, Generation, MachineId, Outcome, OwnershipTags, ProviderError,
-    SnapshotId, Token, VolumeId,
+    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome, OwnershipTags,
+    ProviderError, SnapshotId, Token, VolumeId,
 };
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed, refused};
 use crate::listing::{filter, is_going, state};
-use crate::provider::{GuardedCall, done, send_request};
+use crate::provider::{done, send_request};
 use crate::references::{IdCache, int, text};
 use crate::tags::{self, Tags};
 

@@ -8,7 +8,6 @@ mod boot_method;
 mod commands;
 mod engine;
 mod engine_proxy;
-mod guarded_call;
 mod images;
 mod labels;
 mod listing;

@@ -18,13 +18,12 @@ use bollard::query_parameters::{
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use kit_graph::{Script, Value, parse_bytes};
 use kit_model::{
-    BootDocument, CallError, ClusterUid, ErrorClass, Inventory, MachineId, MachineRequest, Outcome, OwnershipTags,
-    VolumeState,
+    BootDocument, CallError, ClusterUid, ErrorClass, GuardedCall, Inventory, MachineId, MachineRequest, Outcome,
+    OwnershipTags, VolumeState,
 };
 
 use crate::addresses::{IpReservation, ReservedIps};
 use crate::engine::{Engine, EngineError, machine_id, refusal, refused};
-use crate::guarded_call::GuardedCall;
 use crate::labels::{self, Labels};
 use crate::networks::{MachineNetwork, machine_network};
 use crate::provider::MACHINE_SOCKET;

@@ -6,11 +6,10 @@ use bollard::models::{Ipam, IpamConfig, Network, NetworkCreateRequest};
 use ipnet::Ipv4Net;
 use kit_graph::{Instance, Value};
 use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, Generation, Outcome, OwnershipTags, ProviderError, Token,
+    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, Outcome, OwnershipTags, ProviderError, Token,
 };
 
 use crate::engine::{Engine, EngineError, failed, refused};
-use crate::guarded_call::GuardedCall;
 use crate::labels;
 use crate::names;
 

@@ -9,14 +9,13 @@ use async_trait::async_trait;
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum};
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, Inventory, MachineId, Now,
-    Outcome, Provider, ProviderError, RevisionId, VolumeId,
+    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, GuardedCall, Inventory,
+    MachineId, Now, Outcome, Provider, ProviderError, RevisionId, VolumeId,
 };
 use rustix::time::{ClockId, clock_gettime};
 
 use crate::addresses::ReservedIps;
 use crate::engine::{Engine, EngineError, machine_id, refused};
-use crate::guarded_call::GuardedCall;
 use crate::machines::{Creation, labels_of};
 use crate::records::{FORMED, RETIRED};
 use crate::seed::SeedFiles;

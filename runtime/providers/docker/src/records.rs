@@ -2,10 +2,9 @@
 //! several processes.
 
 use bollard::models::{Volume as EngineVolume, VolumeCreateRequest};
-use kit_model::{ClusterClaim, ClusterUid, MachineId, Outcome, OwnershipTags, ProviderError, VolumeId};
+use kit_model::{ClusterClaim, ClusterUid, GuardedCall, MachineId, Outcome, OwnershipTags, ProviderError, VolumeId};
 
 use crate::engine::{Engine, EngineError, failed};
-use crate::guarded_call::GuardedCall;
 use crate::labels::{self, Labels};
 use crate::names;
 

@@ -4,12 +4,11 @@
 use bollard::models::{ContainerSummary, ContainerSummaryStateEnum, Volume as EngineVolume};
 use kit_graph::Properties;
 use kit_model::{
-    Address, ClusterUid, ContentHash, ErrorClass, Generation, MachineId, Outcome, OwnershipTags, ProviderError, Token,
-    VolumeId,
+    Address, ClusterUid, ContentHash, ErrorClass, Generation, GuardedCall, MachineId, Outcome, OwnershipTags,
+    ProviderError, Token, VolumeId,
 };
 
 use crate::engine::{Engine, EngineError, failed, machine_id, refused};
-use crate::guarded_call::GuardedCall;
 use crate::labels;
 use crate::names;
 use crate::records::{self, FORMED, RETIRED};
