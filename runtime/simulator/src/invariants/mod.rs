@@ -90,8 +90,8 @@ invariants! {
     "I20" "a controller that terminates its own machine" quorum::i20;
     "I21" "the same request more than three times without an effect" limits::i21;
     "I22" "an unknown state treated as dead" observations::i22;
-    "I23" "a worker that votes" quorum::i23;
-    "I24" "a stateful service split in two, or stopped by Kit" services::i24;
+    "I27" "a worker that votes" quorum::i27;
+    "I28" "a stateful service split in two, or stopped by Kit" services::i28;
 }
 
 /// Condition that I14 forbids.

@@ -1,4 +1,4 @@
-//! Voters: I1, I2, I20, I23.
+//! Voters: I1, I2, I20, I27.
 
 use std::collections::BTreeSet;
 
@@ -166,7 +166,7 @@ pub(super) fn i20(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
-pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
+pub(super) fn i27(input: &CheckInput<'_>) -> Result<(), String> {
     let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else { return Ok(()) };
     match input.cloud.voters().iter().find(|voter| voter.address.group() != leader) {
         Some(worker) => Err(format!("{} of {} votes", worker.id, worker.address)),

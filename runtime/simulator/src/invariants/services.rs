@@ -1,4 +1,4 @@
-//! Stateful services: I24.
+//! Stateful services: I28.
 
 use kit_model::{Action, Address, Authority};
 
@@ -7,8 +7,8 @@ use super::ownership::reported;
 use crate::history::{Actor, Event, SentCall};
 
 /// A member may only be stopped if the others have a majority, as far as the leader knew.
-pub(super) fn i24(input: &CheckInput<'_>) -> Result<(), String> {
-    reported(input, "I24")?;
+pub(super) fn i28(input: &CheckInput<'_>) -> Result<(), String> {
+    reported(input, "I28")?;
     let Event::Sending(SentCall { by: Actor::Controller { member, .. }, call, .. }) = input.event else {
         return Ok(());
     };

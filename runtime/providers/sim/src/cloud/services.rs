@@ -82,7 +82,7 @@ impl SimCloud {
         for group in groups {
             let clusters = self.service_clusters(group);
             if clusters.values().filter(|cluster| cluster.has_quorum()).count() > 1 {
-                self.history.violated("I24", format!("{group} has two clusters with a quorum"));
+                self.history.violated("I28", format!("{group} has two clusters with a quorum"));
             }
         }
     }
