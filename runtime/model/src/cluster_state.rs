@@ -13,7 +13,7 @@ use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 5;
+pub const STATE_FORMAT: u32 = 6;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every write to each manager.
 pub const MAX_STATE_BYTES: usize = 16 << 10;
@@ -51,7 +51,7 @@ pub struct ClusterState {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub commits: BTreeMap<RevisionId, Commit>,
     /// Last revision that each group completely ran. Repairs use it while an update is stopped.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[serde(default, with = "last_good", skip_serializing_if = "BTreeMap::is_empty")]
     pub last_good: BTreeMap<String, RevisionId>,
     /// Open operations. Each is committed before its requests are sent.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -171,9 +171,12 @@ pub struct Operation {
     /// Machines to terminate. No other machine is ever terminated or loses its volume.
     #[serde(default, rename = "condemned", skip_serializing_if = "BTreeSet::is_empty")]
     pub pending_termination: BTreeSet<MachineId>,
-    /// True after a reboot was planned. There is only one.
+    /// True after a reboot was planned. Its request may never have been sent.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub rebooted: bool,
+    /// True after the provider confirmed that reboot. A later leader then neither repeats it nor waits for a late request.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub reboot_confirmed: bool,
     /// Availability of the node before it was drained.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub availability: Option<Availability>,
@@ -353,6 +356,7 @@ impl Operation {
             request_hash: None,
             pending_termination: BTreeSet::new(),
             rebooted: false,
+            reboot_confirmed: false,
             availability: None,
             begun_wall_ms,
         }
@@ -402,10 +406,12 @@ impl ClusterState {
     }
 
     /// Returns the oldest format that has everything in this state. Format 2 has the orders of operators, format 3 stateful services, format 4
-    /// the reason of a stopped update, format 5 autoscaling.
+    /// the reason of a stopped update, format 5 autoscaling, format 6 confirmed reboots and many groups.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if self.operations.values().any(|operation| operation.reboot_confirmed) => 6,
+            () if last_good::is_compact(&self.last_good) => 6,
             () if !self.scaling.is_empty() => 5,
             () if self.stopped_updates.values().any(|stopped| !stopped.why.is_empty()) => 4,
             () if !self.services.is_empty() => 3,
@@ -469,11 +475,22 @@ impl ClusterState {
             .chain(self.batches.iter().map(|batch| &batch.revision))
     }
 
+    /// Returns the size in the store in bytes, also if it exceeds [`MAX_STATE_BYTES`].
+    #[must_use]
+    pub fn size(&self) -> usize {
+        serde_json::to_vec(self).map_or(usize::MAX, |bytes| bytes.len())
+    }
+
     /// Serializes the state for the store.
     ///
     /// # Errors
     /// When it exceeds [`MAX_STATE_BYTES`].
     pub fn to_bytes(&self) -> Result<Vec<u8>, StateError> {
+        // A state of an earlier version may need a newer format when it is written again.
+        let format = self.needed_format();
+        if format > self.format {
+            return Self { format, ..self.clone() }.to_bytes();
+        }
         let bytes = serde_json::to_vec(self).map_err(|error| StateError::Malformed(error.to_string()))?;
         if bytes.len() > MAX_STATE_BYTES {
             return Err(StateError::TooLarge { bytes: bytes.len() });
@@ -500,5 +517,89 @@ impl ClusterState {
             return Err(StateError::TooNew { format });
         }
         serde_json::from_slice(bytes).map_err(malformed)
+    }
+}
+
+/// Stored form of [`ClusterState::last_good`]: `{"GROUP": "REVISION"}`, or for many groups `{"REVISION": ["GROUP"]}`, because a revision
+/// has 71 bytes.
+mod last_good {
+    use std::collections::BTreeMap;
+
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+    use crate::identity::RevisionId;
+
+    type LastGood = BTreeMap<String, RevisionId>;
+
+    /// Maximum number of groups in the form that all versions of kitc read. They need about 3 KiB.
+    const MAX_PLAIN_GROUPS: usize = 32;
+
+    #[derive(Deserialize)]
+    #[serde(untagged)]
+    enum Stored {
+        Plain(LastGood),
+        Compact(BTreeMap<RevisionId, Vec<String>>),
+    }
+
+    pub(super) fn is_compact(last_good: &LastGood) -> bool {
+        last_good.len() > MAX_PLAIN_GROUPS
+    }
+
+    pub(super) fn serialize<S: Serializer>(last_good: &LastGood, serializer: S) -> Result<S::Ok, S::Error> {
+        if !is_compact(last_good) {
+            return last_good.serialize(serializer);
+        }
+        let mut groups: BTreeMap<&RevisionId, Vec<&str>> = BTreeMap::new();
+        for (group, revision) in last_good {
+            groups.entry(revision).or_default().push(group);
+        }
+        groups.serialize(serializer)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<LastGood, D::Error> {
+        let revisions = match Stored::deserialize(deserializer)? {
+            Stored::Plain(last_good) => return Ok(last_good),
+            Stored::Compact(revisions) => revisions,
+        };
+        let mut last_good = LastGood::new();
+        for (revision, groups) in revisions {
+            last_good.extend(groups.into_iter().map(|group| (group, revision.clone())));
+        }
+        Ok(last_good)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn with_groups(count: usize) -> ClusterState {
+        let revision = RevisionId::new(format!("sha256:{}", "a".repeat(64)));
+        let mut state = ClusterState::first("u".into(), revision.clone());
+        state.last_good = (0..count).map(|n| (format!("tenant{n}"), revision.clone())).collect();
+        state.format = state.needed_format();
+        state
+    }
+
+    #[test]
+    fn few_groups_keep_the_first_format() {
+        let stored: serde_json::Value = serde_json::from_slice(&with_groups(3).to_bytes().unwrap()).unwrap();
+        assert_eq!(stored["format"], 1);
+        assert_eq!(stored["last_good"]["tenant0"], stored["revision"]);
+    }
+
+    #[test]
+    fn many_groups_fit_and_are_read_again() {
+        let state = with_groups(300);
+        assert_eq!(state.format, 6);
+        assert_eq!(ClusterState::from_bytes(&state.to_bytes().unwrap()), Ok(state));
+    }
+
+    #[test]
+    fn many_groups_of_an_earlier_version_are_read() {
+        let state = with_groups(100);
+        let mut stored = serde_json::to_value(&state).unwrap();
+        stored["last_good"] = serde_json::to_value(&state.last_good).unwrap();
+        assert_eq!(ClusterState::from_bytes(&serde_json::to_vec(&stored).unwrap()), Ok(state));
     }
 }

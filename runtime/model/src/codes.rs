@@ -88,6 +88,8 @@ pages! {
     "KIT7063": "host does not answer, and Kit restarts it",
     "KIT7064": "host does not answer, and Kit cannot restart it",
     "KIT7065": "the boot of a host failed",
+    "KIT7066": "the cluster state is full",
+    "KIT7067": "a removed machine keeps running until the new ones are Ready",
 }
 
 #[cfg(test)]

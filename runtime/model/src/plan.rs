@@ -288,6 +288,15 @@ pub enum Condition {
     NodeStillReady {
         node: NodeId,
     },
+    /// The cluster state has no space for the next changes of workers.
+    StateFull {
+        bytes: usize,
+        limit: usize,
+    },
+    /// A machine that the revision removes still runs, because a new one of the revision is not ready.
+    WaitingForSuccessor {
+        successor: Address,
+    },
 }
 
 impl Condition {
@@ -311,6 +320,7 @@ impl Condition {
                 | Self::HostUnreachable { .. }
                 | Self::PairingChanged { .. }
                 | Self::ServiceNotStarted { .. }
+                | Self::StateFull { .. }
         )
     }
 
@@ -319,7 +329,9 @@ impl Condition {
     pub fn command(&self, address: Option<&Address>) -> Option<String> {
         let address = address.map(|address| format!(" {address}")).unwrap_or_default();
         Some(match self {
-            Self::Paused { .. } => "kitc resume".to_owned(),
+            Self::Paused { .. } | Self::PausedAfterFailures { failures: 0, .. } | Self::StateFull { .. } => {
+                "kitc resume".to_owned()
+            }
             Self::VolumeDeleted { has_snapshots: true } => format!("kitc restore{address}"),
             Self::VolumeDeleted { .. } | Self::NewNode { keeps_disk: false, .. } => {
                 format!("kitc resume --replace-volume{address}")
@@ -398,6 +410,8 @@ impl Condition {
             Self::HostRestarts { .. } => "KIT7063",
             Self::HostUnreachable { .. } => "KIT7064",
             Self::BootFailed { .. } => "KIT7065",
+            Self::StateFull { .. } => "KIT7066",
+            Self::WaitingForSuccessor { .. } => "KIT7067",
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
@@ -542,6 +556,7 @@ impl fmt::Display for Condition {
                 f,
                 "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are"
             ),
+            Self::PausedAfterFailures { failures: 0, last } => write!(f, "replacement is on hold: {last}"),
             Self::PausedAfterFailures { failures, last } => {
                 write!(f, "replacement failed {failures} times and is on hold; last error: {last}")
             }
@@ -574,6 +589,11 @@ impl fmt::Display for Condition {
             Self::NodeUnknown { .. } => write!(f, "the Swarm does not report the state of its node yet"),
             Self::Demoting { node } => write!(f, "node {node} is being demoted"),
             Self::CreatingNodes { healthy, of } => write!(f, "{healthy} of {of} nodes are ready; creating the others"),
+            Self::StateFull { bytes, limit } => write!(
+                f,
+                "the cluster state would have {bytes} bytes, and the limit is {limit}: changes of workers are on hold"
+            ),
+            Self::WaitingForSuccessor { successor } => write!(f, "keeps running until {successor} is Ready"),
             Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),
             Self::NodeStillReady { node } => write!(f, "waiting until the Swarm reports node {node} as down"),
         }

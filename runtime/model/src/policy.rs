@@ -43,7 +43,7 @@ pub struct Policy {
     pub recovery_after_ms: u64,
     /// Interval between the turns of several controllers in a quorum recovery.
     pub recovery_stagger_ms: u64,
-    /// Maximum number of open operations, so that they fit into the cluster state.
+    /// Maximum number of open operations of workers, so that they fit into the cluster state.
     pub max_open_operations: usize,
     /// Maximum number of open batches, so that they fit into the cluster state.
     pub max_batches: usize,

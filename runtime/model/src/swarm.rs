@@ -32,7 +32,7 @@ pub struct SwarmView {
     pub services: BTreeMap<Address, ServiceReport>,
 }
 
-/// Node label with the member of a manager. Only managers can change node labels.
+/// Node label that records the member or slot of a node. Only managers can change node labels.
 pub const MEMBER_LABEL: &str = "kit.member";
 
 /// Member or slot that a Docker Engine reports in its labels. Root on its machine can change them, so a claim is never proof.
@@ -149,6 +149,12 @@ impl Node {
     pub fn is_unknown(&self) -> bool {
         self.state == NodeState::Unknown
             || self.manager.is_some_and(|status| status.reachability == Reachability::Unknown)
+    }
+
+    /// True if it has a vote, or gets one as soon as the Swarm has completed its promotion.
+    #[must_use]
+    pub fn may_vote(&self) -> bool {
+        self.manager.is_some() || self.role == NodeRole::Manager
     }
 
     /// True if it is ready, and reachable in the Raft group.

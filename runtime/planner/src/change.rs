@@ -10,6 +10,8 @@ use kit_model::{
     RevisionId, Scaling, SnapshotId, Spec, Token, VOLUME, overlap,
 };
 
+use crate::plan::order_limit;
+
 /// Number of earlier revisions that are kept for a rollback. More would need too much space in the cluster state.
 pub const MAX_HISTORY: usize = 9;
 
@@ -345,10 +347,16 @@ pub fn order(
         *approval.address() != address || !is_replaced
     });
     next.approvals.insert(match snapshot {
-        Some(snapshot) => Approval::Restore { address, after, snapshot: snapshot.clone() },
-        None => Approval::Replace { address, after },
+        Some(snapshot) => Approval::Restore { address: address.clone(), after, snapshot: snapshot.clone() },
+        None => Approval::Replace { address: address.clone(), after },
     });
     next.format = next.needed_format();
+    if next.size() > order_limit(spec, &address) {
+        return Err(ChangeRefused::OrderImpossible {
+            address,
+            why: "too many orders are open; wait until Kit has carried them out",
+        });
+    }
     Ok(next)
 }
 

@@ -7,23 +7,20 @@ use kit_model::{Address, Claim, Generation, Inventory, MEMBER_LABEL, Machine, No
 
 /// Returns `swarm` with the proven member or slot and generation of each node.
 ///
-/// A node belongs to the member that a manager recorded for it, at any address. Without a record, it belongs to the machine that
-/// `inventory` lists at the source address of its connection. The claim of its engine only distinguishes several machines at one IP
-/// address, and identifies the former machine of a node that is down.
+/// A node belongs to the member that a manager recorded for it, at any address. Without a record, it belongs to the member of the machine
+/// that `inventory` lists at the source address of its connection. The claim of its engine can only say that the node is from an earlier
+/// machine, or name its member if no machine has that address any more.
 #[must_use]
 pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
-    let machines = LiveMachines::of(inventory);
+    let machines = LiveMachines::from_inventory(inventory);
     let identified = |node: &Node| {
-        let proven = machines.identity_of(node);
-        let recorded = node.labels.get(MEMBER_LABEL).map(|member| Address::from(member.as_str()));
-        let (address, generation) = match (recorded, proven) {
-            (Some(recorded), proven) => {
-                let named = proven.or_else(|| node.claim.clone());
-                let generation = named.filter(|named| named.address == recorded).map(|named| named.generation);
-                (Some(recorded), generation)
+        let (address, generation) = match node.labels.get(MEMBER_LABEL) {
+            Some(member) => {
+                let member = Address::from(member.as_str());
+                let generation = machines.generation_of_recorded(node, &member);
+                (Some(member), generation)
             }
-            (None, Some(proven)) => (Some(proven.address), Some(proven.generation)),
-            (None, None) => (None, None),
+            None => machines.identity_of(node).map(|claim| (claim.address, claim.generation)).unzip(),
         };
         Node { address, generation, ..node.clone() }
     };
@@ -37,7 +34,7 @@ struct LiveMachines<'a> {
 }
 
 impl<'a> LiveMachines<'a> {
-    fn of(inventory: &'a Inventory) -> Self {
+    fn from_inventory(inventory: &'a Inventory) -> Self {
         let live = || inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
         Self {
             by_ip: live().filter_map(|machine| Some((machine.ip?, machine))).collect(),
@@ -47,24 +44,39 @@ impl<'a> LiveMachines<'a> {
         }
     }
 
-    fn identity_of(&self, node: &Node) -> Option<Claim> {
+    fn newest_of(&self, address: &'a Address) -> Option<&'a Machine> {
+        let generations = (address, Generation(0))..=(address, Generation(u64::MAX));
+        self.by_identity.range(generations).next_back().map(|(_, machine)| *machine)
+    }
+
+    /// Returns the generation of the machine that runs, or ran, as the recorded node of `member`.
+    fn generation_of_recorded(&self, node: &Node, member: &'a Address) -> Option<Generation> {
+        if let Some(claim) = node.claim.as_ref().filter(|claim| claim.address == *member) {
+            return Some(claim.generation);
+        }
+        // Its engine has lost Kit's labels, for example because a person wrote `daemon.json` again.
+        let machine = self.newest_of(member)?;
+        let runs_there = node.state == NodeState::Ready || node.ip.is_none() || node.ip == machine.ip;
+        runs_there.then_some(machine.ownership.generation)
+    }
+
+    /// Returns the member and generation of a node without a record.
+    fn identity_of(&self, node: &'a Node) -> Option<Claim> {
         let claim = node.claim.as_ref();
         // The leader and nodes that never connected have no source address.
         let Some(ip) = node.ip else { return claim.cloned() };
         let claimed = claim.and_then(|claim| self.by_identity.get(&(&claim.address, claim.generation)));
-        match (claim, claimed) {
-            (Some(claim), Some(machine)) if machine.ip.is_none_or(|own| own == ip) => Some(claim.clone()),
-            // The machine is terminated, and another one may have its IP address.
-            (Some(claim), None) => Some(claim.clone()),
-            // A false claim, or none.
-            _ => match self.by_ip.get(&ip) {
-                Some(Machine { ownership, .. }) => {
-                    Some(Claim { address: ownership.address.clone(), generation: ownership.generation })
-                }
-                // No machine can return as this node. It is removed with the nodes of the claimed member.
-                None => claim.filter(|_| node.state != NodeState::Ready).cloned(),
-            },
+        if claimed.is_some_and(|machine| machine.ip.is_none_or(|own| own == ip)) {
+            return claim.cloned();
         }
+        let Some(Machine { ownership, .. }) = self.by_ip.get(&ip) else {
+            // A node stays ready for some seconds after its machine is gone. It must not speak for a member that has a machine.
+            return claim.filter(|it| node.state != NodeState::Ready || self.newest_of(&it.address).is_none()).cloned();
+        };
+        // A node that claims a terminated machine had this IP address before, or it lies and harms only itself.
+        let former = claim.filter(|_| claimed.is_none()).map(|claim| claim.generation);
+        let generation = former.map_or(ownership.generation, |former| former.min(ownership.generation));
+        Some(Claim { address: ownership.address.clone(), generation })
     }
 }
 
@@ -137,6 +149,27 @@ mod tests {
         assert_eq!(identity(liar), is("workers.1", 5));
         let rebooting = node(Some(("managers.m2", 2)), Some(W1), NodeState::Down);
         assert_eq!(identity(rebooting), is("workers.1", 5));
+    }
+
+    #[test]
+    fn worker_cannot_invent_a_member_or_a_generation() {
+        assert_eq!(identity(node(Some(("ghost.x", 99)), Some(W1), NodeState::Ready)), is("workers.1", 5));
+        assert_eq!(identity(node(Some(("workers.1", 99)), Some(W1), NodeState::Ready)), is("workers.1", 5));
+        assert_eq!(identity(node(Some(("managers.m2", 1)), Some(W1), NodeState::Ready)), is("workers.1", 1));
+        assert_eq!(identity(node(Some(("managers.m2", 1)), Some([192, 0, 2, 1]), NodeState::Ready)), None);
+    }
+
+    #[test]
+    fn recorded_node_needs_no_engine_labels() {
+        let recorded = |member: &str, ip, state| {
+            let mut node = node(None, ip, state);
+            node.labels.insert(MEMBER_LABEL.to_owned(), member.to_owned());
+            identity(node)
+        };
+        let leader = recorded("managers.m2", None, NodeState::Ready);
+        assert_eq!(leader, is("managers.m2", 2));
+        let without_machine = recorded("db.s1", Some([10, 0, 0, 31]), NodeState::Down);
+        assert_eq!(without_machine, Some(("db.s1".to_owned(), None)));
     }
 
     #[test]

@@ -6,10 +6,12 @@ use std::net::IpAddr;
 
 use kit_model::{
     Address, Approval, ClusterState, ClusterUid, Generation, Inventory, Machine, MachineState, Node, NodeRole,
-    NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec, SwarmView,
+    NodeState, NonceHash, Now, OperationKind, Policy, Redemption, Role, Spec, SwarmView,
 };
 
-/// Maximum number of machines that join at the same time. Each needs about 110 bytes of the cluster state, for seconds. Others retry.
+use crate::plan::state_limit;
+
+/// Maximum number of workers that join at the same time. Each needs about 110 bytes of the cluster state, for seconds. Others retry.
 pub const MAX_JOINING: usize = 20;
 
 /// Request of a machine with its join ticket.
@@ -191,7 +193,7 @@ fn may_join(
         return Err(JoinDenied::NotIntended);
     }
     // A second voter at one address would be a stale voter.
-    let is_listed = |node: &Node| node.manager.is_some() || node.generation == Some(generation);
+    let is_listed = |node: &Node| node.manager.is_some() || is_node_of(node, address, generation);
     if nodes.nodes_of(address).any(is_listed) {
         return Err(JoinDenied::Listed);
     }
@@ -267,7 +269,7 @@ pub fn redeem(
     }
     let mut next = Box::new(state.clone());
     next.redeemed.retain(|address, redeemed| is_joining(state, nodes, address, redeemed, policy, now));
-    if !is_redeemed && next.redeemed.len() >= MAX_JOINING {
+    if !is_redeemed && role == NodeRole::Worker && next.redeemed.len() >= MAX_JOINING {
         return Err(TicketRejected::TooMany);
     }
     let redemption = Redemption { generation: request.generation, role, nonce: request.nonce.clone() };
@@ -275,7 +277,7 @@ pub fn redeem(
     if joins {
         next.tokens_used.insert(role);
     }
-    if next.to_bytes().is_err() {
+    if next.size() > state_limit(spec, address) {
         return Err(TicketRejected::JournalFull);
     }
     Ok(TicketAccepted { role, journal: Some(next) })
@@ -319,7 +321,12 @@ fn is_joining(
     let is_valid = state.intent(address).is_some_and(|intent| {
         intent.generation == redeemed.generation && now.wall_ms <= intent.begun_wall_ms.saturating_add(policy.ticket_ms)
     });
-    is_valid && !nodes.nodes_of(address).any(|node| node.generation == Some(redeemed.generation))
+    is_valid && !nodes.nodes_of(address).any(|node| is_node_of(node, address, redeemed.generation))
+}
+
+/// True if the machine of this generation has joined as `node`. A node that is down and has no engine labels may be from an earlier one.
+fn is_node_of(node: &Node, address: &Address, generation: Generation) -> bool {
+    node.generation == Some(generation) && (node.claims(address) || node.state == NodeState::Ready)
 }
 
 #[cfg(test)]

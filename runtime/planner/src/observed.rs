@@ -169,7 +169,7 @@ impl<'a> ObservedMember<'a> {
     /// True if no machine can return as this node, which is required to remove it: each machine of the member is
     /// terminated, or serves as another node. The caller confirms that machines which are not listed are gone.
     pub(crate) fn is_gone(&self, node: &Node) -> bool {
-        node.generation.is_some() && self.live().all(|machine| self.runs_as_another_node(machine, node))
+        self.live().all(|machine| self.runs_as_another_node(machine, node))
     }
 
     /// True if `machine` runs as another node that is ready, with its own state on the member's only volume.

@@ -11,6 +11,8 @@
 //! | `plan/load_balancer.rs` | the targets of load balancers |
 //! | `plan/service.rs` | members of stateful services |
 //! | `plan/removal.rs` | members and slots that the revision no longer has |
+//! | `plan/reboot.rs` | the reboot of a machine whose node is down |
+//! | `plan/state_update.rs` | changes of the cluster state, and the space that workers may use |
 
 mod autoscale;
 mod data_volume;
@@ -19,29 +21,33 @@ mod groups;
 mod host;
 mod load_balancer;
 mod member;
+mod reboot;
 mod removal;
 mod service;
+mod state_update;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, Batch, BlockedCondition, ClusterState, Condition, ControllerIdentity, Failures,
-    Generation, GroupSpec, Inventory, MAX_STATE_BYTES, Machine, MachineState, MemberSpec, Now, Operation,
-    OperationKind, Plan, Policy, RevisionId, Risk, Role, Scaling, ServiceMember, Spec, Step, StoppedUpdate, SwarmView,
+    Action, Address, Approval, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec, Inventory,
+    Machine, MachineState, MemberSpec, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step,
+    StoppedUpdate, SwarmView,
 };
 
 pub use self::member::has_labels_of;
 pub use self::service::{membership, memberships, service_reports};
+use self::state_update::{StateUpdate, WORKER_LIMIT};
+pub(crate) use self::state_update::{order_limit, state_limit};
 use crate::change::restarted;
 use crate::observed::Specs;
 use crate::observed::{ObservedMember, ObservedState};
 use crate::quorum::Voters;
 use crate::reconcile_state::{Absence, ReconcileState};
 
-/// Number of operations that only managers may use, so that workers never delay the repair of a manager.
-const RESERVED_FOR_MANAGERS: usize = 8;
+/// Number of operations that creations, updates and reboots of workers leave free for removals and small repairs, which they may wait for.
+const RESERVED_OPERATIONS: usize = 8;
 
 /// Result of a planning step: an error is the condition that the member waits for.
 type StepResult<T = ()> = Result<T, Condition>;
@@ -71,7 +77,7 @@ struct PlanInput<'a> {
 /// Plan under construction.
 struct Planner<'s> {
     input: &'s PlanInput<'s>,
-    next_state: StateUpdate,
+    next_state: StateUpdate<'s>,
     steps: Vec<Step>,
     blocked: Vec<BlockedCondition>,
     transfer_leadership: Option<Address>,
@@ -140,31 +146,22 @@ pub fn plan(
         planner.finish_first_manager();
         return planner.finish();
     }
+    // Managers come first, so that they get the requests of this lease and the space in the cluster state.
+    planner.plan_managers();
+    planner.plan_workers();
+    let plan = planner.finish();
 
-    planner.count_refused_requests();
-    planner.reset_old_failures();
-    planner.withdraw_unused_approvals();
-    planner.demote_stale_voters();
-    if let Some(managers) = spec.manager_group() {
-        planner.repair_members(managers);
-        planner.update_managers(managers);
+    let bytes = plan.cluster_state.as_ref().map_or(0, |next| next.size());
+    if bytes <= WORKER_LIMIT {
+        return plan;
     }
-    planner.remove_managers();
-    for group in spec.groups.values().filter(|group| spec.leader.as_ref() != Some(&group.name)) {
-        if group.service.is_some() {
-            planner.plan_service(group);
-        } else if group.members.is_empty() {
-            planner.repair_and_update_slots(group);
-        } else {
-            planner.repair_members(group);
-            planner.update_members(group);
-        }
+    // The repair of a manager never depends on workers: if they need more than their space, only they wait.
+    let mut planner = Planner::new(&input);
+    planner.plan_managers();
+    if bytes <= planner.next_state.state().size() {
+        return plan;
     }
-    planner.remove_workers();
-    planner.autoscale();
-    planner.update_targets();
-    planner.take_snapshots();
-    planner.finish_updates();
+    planner.wait(None, Condition::StateFull { bytes, limit: WORKER_LIMIT });
     planner.finish()
 }
 
@@ -235,23 +232,56 @@ impl<'s> MemberContext<'s> {
     fn volume_deleted(&self) -> Condition {
         Condition::VolumeDeleted { has_snapshots: self.member.is_some_and(|member| member.snapshots.is_some()) }
     }
-
-    /// Number of operations that stay free for more important members.
-    fn reserved(&self) -> usize {
-        if self.is_manager() { 0 } else { RESERVED_FOR_MANAGERS }
-    }
 }
 
 impl<'s> Planner<'s> {
     fn new(input: &'s PlanInput<'s>) -> Self {
         Self {
             input,
-            next_state: StateUpdate::new(input.state, input.now.wall_ms),
+            next_state: StateUpdate::new(input.state, input.spec.leader.as_deref(), input.now.wall_ms),
             steps: Vec::new(),
             blocked: Vec::new(),
             transfer_leadership: None,
             stopped_managers: BTreeSet::new(),
         }
+    }
+
+    /// Updates the records of all members, and plans the next steps of the managers.
+    fn plan_managers(&mut self) {
+        // The records come first, because they decide which steps are allowed.
+        self.count_refused_requests();
+        self.confirm_reboots();
+        self.reset_old_failures();
+        self.withdraw_unused_approvals();
+        // A stale voter blocks every other disruption.
+        self.demote_stale_voters();
+        if let Some(managers) = self.input.spec.manager_group() {
+            self.repair_members(managers);
+            self.update_managers(managers);
+        }
+        // New managers join before old ones leave.
+        self.remove_managers();
+    }
+
+    /// Plans the next steps of all other groups, and records which groups run the revision.
+    fn plan_workers(&mut self) {
+        let spec = self.input.spec;
+        for group in spec.groups.values().filter(|group| spec.leader.as_ref() != Some(&group.name)) {
+            if group.service.is_some() {
+                self.plan_service(group);
+            } else if group.members.is_empty() {
+                self.repair_and_update_slots(group);
+            } else {
+                self.repair_members(group);
+                self.update_members(group);
+            }
+        }
+        self.remove_workers();
+        // These steps depend on the operations that the ones above have started.
+        self.autoscale();
+        self.update_targets();
+        self.take_snapshots();
+        self.finish_updates();
     }
 
     /// Marks the volume of the first manager as formed. Nothing else happens before that.
@@ -277,16 +307,21 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Resets the failures of members that have been healthy for a long time, and of removed ones.
+    /// Resets the failures of members that have been healthy for a long time, and of removed ones. While other workers wait for their
+    /// space, a short time is enough.
     fn reset_old_failures(&mut self) {
         let input = self.input;
+        let policy = input.policy;
+        let needed_ms = if self.next_state.has_many_failures() { policy.stable_ms } else { policy.reset_failures_ms };
         for address in input.state.failures.keys() {
             let healthy_ms = input.reconcile_state.healthy_for(address, input.now);
             let is_removed = input.spec.content_of(address).is_none() && input.state.intent(address).is_none();
-            if is_removed || healthy_ms >= input.policy.reset_failures_ms {
+            let needed_ms = if self.is_manager(address) { policy.reset_failures_ms } else { needed_ms };
+            if is_removed || healthy_ms >= needed_ms {
                 self.next_state.reset_failures(address);
             }
         }
+        self.next_state.trim_failures();
     }
 
     /// Withdraws approvals to discard state for members that are healthy: an approval is only for the loss that the operator saw. Also withdraws
@@ -295,6 +330,9 @@ impl<'s> Planner<'s> {
         let input = self.input;
         for approval in &input.state.approvals {
             let is_unused = match approval {
+                Approval::Rejoin(address) if input.spec.content_of(address).is_none() => {
+                    input.inventory.complete && input.observed.member(address).volumes.is_empty()
+                }
                 Approval::ReplaceVolume(address) | Approval::Rejoin(address) => match address.owner() {
                     Some(member) => input.observed.is_healthy(&member) && input.state.intent(&member).is_none(),
                     None => input.is_stable(address) && input.state.intent(address).is_none(),
@@ -340,7 +378,11 @@ impl<'s> Planner<'s> {
         if !input.state.ended.is_empty() && input.reconcile_state.absent().next().is_none() {
             self.next_state.forget_destroyed();
         }
-        self.next_state.retain_groups(|name| input.spec.groups.contains_key(name));
+        let has_machines = |group: &str| {
+            let mut removed = input.observed.removed.iter().filter(|address| address.group() == group);
+            !input.inventory.complete || removed.any(|address| input.observed.member(address).live().next().is_some())
+        };
+        self.next_state.retain_groups(input.spec, has_machines);
         for group in input.spec.groups.values().filter(|group| !removed.contains(group.name.as_str())) {
             let state = self.next_state.state();
             let is_busy = state.operations.keys().any(|address| address.group() == group.name)
@@ -433,9 +475,7 @@ impl<'s> Planner<'s> {
             Some(failures) if failures.count >= self.input.policy.max_failures => {
                 (failures.count, failures.last.clone())
             }
-            None if address.slot().is_some() && self.next_state.failed_slots(address.group()) >= MAX_FAILED_SLOTS => {
-                (0, format!("{MAX_FAILED_SLOTS} other nodes of the group failed"))
-            }
+            None if !self.next_state.can_record_failure(address) => (0, "too many other nodes have failed".to_owned()),
             _ => return Ok(()),
         };
         Err(Condition::PausedAfterFailures { failures, last })
@@ -468,243 +508,14 @@ impl<'s> Planner<'s> {
         if self.stopped_update(group).is_some() || (is_updating && was_former) { last_good } else { current }
     }
 
+    /// Returns the last revision that `group` completely ran.
+    fn last_good(&self, group: &str) -> Option<&'s Spec> {
+        self.input.specs.get(self.input.state.last_good.get(group)?).map(Arc::as_ref)
+    }
+
     /// The failure that stopped the update of `group` to this revision.
     fn stopped_update(&self, group: &GroupSpec) -> Option<&'s StoppedUpdate> {
         let stopped = self.input.state.stopped_updates.get(&group.name)?;
         (stopped.revision == self.input.state.revision).then_some(stopped)
-    }
-}
-
-/// Maximum size of an operation in the cluster state: address, revision, two hashes and a machine ID.
-const OPERATION_BYTES: usize = 420;
-/// Maximum size of a new batch.
-const BATCH_BYTES: usize = 320;
-/// Free space for failures, batches that are split, and changes by operators.
-const RESERVED_BYTES: usize = 3 << 10;
-
-/// Maximum number of slots of one group with recorded failures. More failures than that are caused by the group's configuration, so
-/// no further slots are created. They need about 5 of the cluster state's 16 KiB.
-pub(crate) const MAX_FAILED_SLOTS: usize = 48;
-/// Maximum length of a member's recorded error. The log has the complete one.
-const MAX_ERROR_CHARS: usize = 160;
-/// Maximum length of a slot's recorded error.
-const MAX_SLOT_ERROR_CHARS: usize = 40;
-
-/// A cluster state that is being changed.
-pub(crate) struct StateUpdate {
-    state: ClusterState,
-    /// Maximum size with all operations of this run, once one was started.
-    bytes: Option<usize>,
-    now_wall_ms: u64,
-}
-
-impl StateUpdate {
-    pub(crate) fn new(state: &ClusterState, now_wall_ms: u64) -> Self {
-        Self { state: state.clone(), bytes: None, now_wall_ms }
-    }
-
-    pub(crate) fn state(&self) -> &ClusterState {
-        &self.state
-    }
-
-    /// Returns the new state, or `None` if it is equal to `before`.
-    pub(crate) fn finish(mut self, before: &ClusterState) -> Option<Box<ClusterState>> {
-        self.state.format = self.state.needed_format();
-        (self.state != *before).then(|| Box::new(self.state))
-    }
-
-    /// Generation of the operations that this run starts.
-    pub(crate) fn generation(&self) -> Generation {
-        Generation(self.state.epoch.0.saturating_add(1))
-    }
-
-    /// Reserves space, and returns false if there is not enough.
-    fn reserve(&mut self, bytes: usize) -> bool {
-        let measured = || self.state.to_bytes().map_or(MAX_STATE_BYTES, |state| state.len());
-        let used = self.bytes.unwrap_or_else(measured);
-        let fits = used + bytes + RESERVED_BYTES <= MAX_STATE_BYTES;
-        self.bytes = Some(if fits { used + bytes } else { used });
-        fits
-    }
-
-    /// Starts an operation for `address`, or restarts it with a new generation. `reserved` operations stay free for others.
-    pub(crate) fn start(
-        &mut self,
-        address: &Address,
-        kind: OperationKind,
-        revision: &RevisionId,
-        reserved: usize,
-        policy: &Policy,
-    ) -> Result<(), Condition> {
-        let former = self.state.operations.get(address);
-        let mut operation = Operation::new(kind, self.generation(), revision.clone(), self.now_wall_ms);
-        if let Some(former) = former {
-            operation.pending_termination.clone_from(&former.pending_termination);
-            operation.availability = former.availability;
-        } else {
-            let is_full = self.state.operations.len() + reserved >= policy.max_open_operations;
-            if is_full || !self.reserve(OPERATION_BYTES) {
-                return Err(Condition::TooManyOperations);
-            }
-            self.leave_batch(address);
-        }
-        self.state.operations.insert(address.clone(), operation);
-        // The new generation has a new join ticket.
-        self.state.redeemed.remove(address);
-        Ok(())
-    }
-
-    /// Cancels the operation of `address` if this run started it.
-    pub(crate) fn cancel(&mut self, address: &Address) {
-        let generation = self.generation();
-        if self.state.operations.get(address).is_some_and(|operation| operation.generation == generation) {
-            self.state.operations.remove(address);
-        }
-    }
-
-    /// Starts a batch, with the generation of this run.
-    pub(crate) fn start_batch(&mut self, batch: Batch, policy: &Policy) -> Result<(), Condition> {
-        if self.state.batches.len() >= policy.max_batches || !self.reserve(BATCH_BYTES) {
-            return Err(Condition::TooManyOperations);
-        }
-        self.state.batches.push(batch);
-        Ok(())
-    }
-
-    /// Returns the operation of `address` to be changed. One in a batch is separated from it.
-    ///
-    /// # Errors
-    /// When there is none, or no space for it.
-    pub(crate) fn operation(&mut self, address: &Address) -> Result<&mut Operation, Condition> {
-        if !self.state.operations.contains_key(address) {
-            let operation = self.state.operation(address).ok_or(Condition::TooManyOperations)?;
-            if !self.reserve(OPERATION_BYTES) {
-                return Err(Condition::TooManyOperations);
-            }
-            self.leave_batch(address);
-            self.state.operations.insert(address.clone(), operation);
-        }
-        self.state.operations.get_mut(address).ok_or(Condition::TooManyOperations)
-    }
-
-    fn leave_batch(&mut self, address: &Address) {
-        let Some(slot) = address.slot() else { return };
-        for batch in self.state.batches.iter_mut().filter(|batch| batch.group == address.group()) {
-            if let Some(at) = batch.slots.iter().position(|&(first, last)| first <= slot && slot <= last) {
-                let (first, last) = batch.slots[at];
-                let parts = [(first, slot.saturating_sub(1)), (slot.saturating_add(1), last)];
-                batch.slots.splice(at..=at, parts.into_iter().filter(|(first, last)| first <= last));
-            }
-        }
-        self.state.batches.retain(|batch| !batch.slots.is_empty());
-    }
-
-    pub(crate) fn retain_batches(&mut self, keep: impl FnMut(&Batch) -> bool) {
-        self.state.batches.retain(keep);
-    }
-
-    /// Ends the operation of `address`.
-    pub(crate) fn end(&mut self, address: &Address) {
-        self.state.operations.remove(address);
-        self.leave_batch(address);
-        self.state.redeemed.remove(address);
-    }
-
-    /// Number of slots of `group` with recorded failures.
-    pub(crate) fn failed_slots(&self, group: &str) -> usize {
-        self.state.failures.keys().filter(|address| address.slot().is_some() && address.group() == group).count()
-    }
-
-    /// Records a failure of `address`.
-    pub(crate) fn fail(&mut self, address: &Address, why: &str) {
-        let is_slot = address.slot().is_some();
-        let is_new = !self.state.failures.contains_key(address);
-        if is_slot && is_new && self.failed_slots(address.group()) >= MAX_FAILED_SLOTS {
-            // The recorded failures already pause the group.
-            return;
-        }
-        let failures = self.state.failures.entry(address.clone()).or_insert(Failures { count: 0, last: String::new() });
-        failures.count = failures.count.saturating_add(1);
-        failures.last = why.chars().take(if is_slot { MAX_SLOT_ERROR_CHARS } else { MAX_ERROR_CHARS }).collect();
-    }
-
-    pub(crate) fn reset_failures(&mut self, address: &Address) {
-        self.state.failures.remove(address);
-    }
-
-    /// Stops the rolling update of `group`, because `address` failed.
-    pub(crate) fn stop_update(&mut self, group: &str, address: &Address) {
-        let why = self.state.failures.get(address).map(|failures| failures.last.clone()).unwrap_or_default();
-        let stopped = StoppedUpdate { revision: self.state.revision.clone(), because: address.clone(), why };
-        self.state.stopped_updates.entry(group.to_owned()).or_insert(stopped);
-    }
-
-    /// Removes all approvals for `address`, but not its order.
-    pub(crate) fn use_approvals(&mut self, address: &Address) {
-        self.state.approvals.retain(|approval| approval.address() != address || approval.is_order());
-    }
-
-    /// Removes the order for `address`, which is carried out.
-    pub(crate) fn end_order(&mut self, address: &Address) {
-        self.state.approvals.retain(|approval| approval.address() != address || !approval.is_order());
-    }
-
-    pub(crate) fn approve(&mut self, approval: Approval) {
-        self.state.approvals.insert(approval);
-    }
-
-    pub(crate) fn withdraw(&mut self, approval: &Approval) {
-        self.state.approvals.remove(approval);
-    }
-
-    pub(crate) fn set_last_good(&mut self, group: &str, revision: &RevisionId) {
-        self.state.last_good.insert(group.to_owned(), revision.clone());
-    }
-
-    /// Sets the members of a stateful service.
-    pub(crate) fn set_service(&mut self, group: &str, members: BTreeMap<String, ServiceMember>) {
-        self.state.services.insert(group.to_owned(), members);
-    }
-
-    /// Sets the count of an autoscaled group.
-    pub(crate) fn set_scaling(&mut self, group: &str, scaling: Scaling) {
-        self.state.scaling.insert(group.to_owned(), scaling);
-    }
-
-    /// Forgets which machines a destruction terminated.
-    pub(crate) fn forget_destroyed(&mut self) {
-        self.state.ended.clear();
-    }
-
-    /// Removes the data of groups that no longer exist.
-    pub(crate) fn retain_groups(&mut self, mut keep: impl FnMut(&str) -> bool) {
-        self.state.last_good.retain(|group, _| keep(group));
-        self.state.stopped_updates.retain(|group, _| keep(group));
-        self.state.services.retain(|group, _| keep(group));
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kit_model::{NodeRole, Nonce, Redemption};
-
-    use super::*;
-
-    #[test]
-    fn redeemed_ticket_ends_with_its_operation() {
-        let (address, other): (Address, Address) = ("managers.m2".into(), "managers.m3".into());
-        let (revision, policy) = ("A".into(), Policy::default());
-        let mut state = ClusterState::first("u".into(), "A".into());
-        for address in [&address, &other] {
-            let redeemed =
-                Redemption { generation: Generation(1), role: NodeRole::Manager, nonce: Nonce::new([1; 16]).hash() };
-            state.redeemed.insert(address.clone(), redeemed);
-        }
-        let mut update = StateUpdate::new(&state, 0);
-        update.end(&address);
-        assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&other]);
-        let mut update = StateUpdate::new(&state, 0);
-        update.start(&other, OperationKind::Repair, &revision, 0, &policy).unwrap();
-        assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&address]);
     }
 }

@@ -4,9 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use kit_model::{
-    Action, Address, Availability, BootReport, Call, CallError, ClusterState, ContentHash, ErrorClass, Generation,
-    Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
-    Token,
+    Action, Address, Availability, BootReport, Call, ClusterState, ContentHash, ErrorClass, Generation, Inventory,
+    Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView, Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -47,10 +46,9 @@ pub struct ReconcileState {
     /// Creations that may still take effect.
     #[serde(rename = "unknown")]
     unconfirmed: BTreeMap<Address, u64>,
-    /// Answered reboots of this leader.
-    reboots: BTreeMap<Address, u64>,
-    /// Errors of reboots that certainly had no effect.
-    failed_reboots: BTreeMap<Address, String>,
+    /// Reboots of open operations that were sent or may have been, and the time since that is known.
+    #[serde(rename = "reboot_results")]
+    reboots: BTreeMap<Address, (Reboot, u64)>,
     /// Terminations that this leader requested.
     #[serde(rename = "ends")]
     terminations: BTreeMap<Address, u64>,
@@ -60,6 +58,19 @@ pub struct ReconcileState {
     refused: BTreeMap<Address, String>,
     /// Last answer of the hook of each autoscaled group.
     hook_answers: BTreeMap<String, HookAnswer>,
+}
+
+/// Progress of the reboot that an operation has recorded.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Reboot {
+    /// No request has left this leader, or the provider asked to send it later.
+    Unsent,
+    /// A request has no answer, or an earlier leader may have sent one. It may still take effect.
+    Unconfirmed,
+    /// The provider confirmed it.
+    Done,
+    /// The provider refused it permanently, with this error.
+    Refused(String),
 }
 
 /// Result of one run of an autoscaling hook.
@@ -126,6 +137,7 @@ impl ReconcileState {
         policy: &Policy,
     ) {
         self.observe_leader(swarm, now);
+        self.observe_reboots(state, now);
         self.observed_ms = Some(now.boot_ms);
         self.terminations.retain(|_, sent_ms| now.since(*sent_ms) < policy.settle_ms);
         // Each timer continues only if its condition still holds.
@@ -208,6 +220,18 @@ impl ReconcileState {
         }
     }
 
+    fn observe_reboots(&mut self, state: &ClusterState, now: Now) {
+        self.reboots.retain(|address, _| state.operations.get(address).is_some_and(|operation| operation.rebooted));
+        if self.observed_ms.is_some() {
+            return;
+        }
+        // These reboots are from an earlier leader.
+        for (address, operation) in state.operations.iter().filter(|(_, operation)| operation.rebooted) {
+            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed };
+            self.reboots.insert(address.clone(), (reboot, now.boot_ms));
+        }
+    }
+
     fn observe_member(
         &mut self,
         seen: &Observation<'_>,
@@ -277,8 +301,7 @@ impl ReconcileState {
         self.retries.sent(call, now, policy);
         match call.action {
             Action::RebootMachine { .. } => {
-                self.reboots.remove(&call.address);
-                self.failed_reboots.remove(&call.address);
+                self.reboots.insert(call.address.clone(), (Reboot::Unconfirmed, now.boot_ms));
             }
             Action::TerminateMachine { .. } => {
                 self.terminations.insert(call.address.clone(), now.boot_ms);
@@ -289,11 +312,14 @@ impl ReconcileState {
 
     /// Records the result of a request.
     pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) {
-        if matches!(call.action, Action::RebootMachine { .. }) && !matches!(outcome, Outcome::Unknown(_)) {
-            self.reboots.insert(call.address.clone(), now.boot_ms);
-            if let Outcome::NotSent(why) | Outcome::Refused(CallError { message: why, .. }) = outcome {
-                self.failed_reboots.insert(call.address.clone(), why.clone());
-            }
+        if matches!(call.action, Action::RebootMachine { .. }) {
+            let reboot = match outcome {
+                Outcome::Done => Reboot::Done,
+                Outcome::Unknown(_) => Reboot::Unconfirmed,
+                Outcome::Refused(error) if error.class == ErrorClass::Fatal => Reboot::Refused(error.message.clone()),
+                Outcome::Refused(_) | Outcome::NotSent(_) => Reboot::Unsent,
+            };
+            self.reboots.insert(call.address.clone(), (reboot, now.boot_ms));
         }
         let creates = matches!(
             call.action,
@@ -382,18 +408,9 @@ impl ReconcileState {
         policy.settle_ms.saturating_sub(now.since(since))
     }
 
-    /// Time in which a reboot of `address` may still take effect.
-    pub(crate) fn reboot_left(&self, address: &Address, now: Now, policy: &Policy) -> u64 {
-        if self.reboots.contains_key(address) {
-            return 0;
-        }
-        let since = self.operations.get(address).map_or(self.began_ms, |(_, since)| *since);
-        policy.settle_ms.saturating_sub(now.since(since))
-    }
-
-    /// Error of the last reboot of `address`, if it had no effect.
-    pub(crate) fn failed_reboot(&self, address: &Address) -> Option<&str> {
-        self.failed_reboots.get(address).map(String::as_str)
+    /// Progress of the reboot in the operation of `address`, and the milliseconds since then.
+    pub(crate) fn reboot(&self, address: &Address, now: Now) -> (&Reboot, u64) {
+        self.reboots.get(address).map_or((&Reboot::Unsent, 0), |(reboot, since)| (reboot, now.since(*since)))
     }
 
     /// True if no termination of `address` can still take effect, and it has been healthy for as long.

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use kit_model::{
     Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition,
     ControllerIdentity, Effect, EffectId, Epoch, Event, Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level,
-    Machine, Now, Observation, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, Step, StoreError,
-    SwarmView, Versioned,
+    MAX_STATE_BYTES, Machine, Now, Observation, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, Step,
+    StoreError, SwarmView, Versioned,
 };
 
 use self::hooks::count_changes;
@@ -677,8 +677,7 @@ impl Reconciler {
         next.lease = if sends { LeaseState::Open } else { LeaseState::Closed };
         if let Err(error) = next.to_bytes() {
             out.push(report(Level::Error, "pending", None, error.to_string()));
-            let blocked = BlockedCondition { address: None, reason: Condition::TooManyOperations };
-            self.report_conditions(vec![blocked], out);
+            self.wait(Condition::StateFull { bytes: next.size(), limit: MAX_STATE_BYTES }, out);
             return;
         }
         self.lease_guard = LeaseGuard::closed();

@@ -239,7 +239,16 @@ fn slot_joins_only_from_its_listed_address() {
 }
 
 #[test]
-fn number_of_joining_machines_is_limited() {
+fn former_node_without_engine_labels_does_not_block_a_join() {
+    let mut it = cluster();
+    it.nodes.nodes.push(node("managers.m2", 4));
+    assert_eq!(it.redeem(), Err(TicketRejected::Denied(JoinDenied::Listed)));
+    it.nodes.nodes[0].state = NodeState::Down;
+    assert!(it.redeem().is_ok());
+}
+
+#[test]
+fn number_of_joining_workers_is_limited_and_never_delays_a_manager() {
     let mut it = cluster();
     for number in 0..MAX_JOINING {
         let address = kit_model::Address::new(format!("others.{number}"));
@@ -247,6 +256,8 @@ fn number_of_joining_machines_is_limited() {
         let redemption = serde_json::json!({ "generation": 4, "role": "worker", "nonce": "00" });
         it.state.redeemed.insert(address, serde_json::from_value(redemption).expect("a redemption"));
     }
+    assert_eq!(it.redeem().map(|accepted| accepted.role), Ok(NodeRole::Manager));
+    it.spec.groups.get_mut("managers").expect("the group").role = kit_model::Role::Worker;
     assert_eq!(it.redeem(), Err(TicketRejected::TooMany));
     assert!(TicketRejected::TooMany.passes());
     // One has joined, and the operation of another one has ended.

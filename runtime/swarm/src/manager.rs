@@ -130,7 +130,9 @@ impl ManagerEngine {
             .map(|cluster_state| cluster_state.value.operations)
             .unwrap_or_default();
         for node in self.nodes().await?.nodes {
-            let operation = node.claim.as_ref().and_then(|claim| operations.get(&claim.address));
+            let recorded = node.labels.get(MEMBER_LABEL).map(|member| Address::from(member.as_str()));
+            let member = recorded.or_else(|| Some(node.claim.as_ref()?.address.clone()));
+            let operation = member.and_then(|member| operations.get(&member));
             let edit = |spec: &mut NodeSpec| {
                 spec.labels.iter_mut().for_each(|labels| labels.retain(|name, _| !name.starts_with("kit.")));
                 if let Some(former) = operation.and_then(|operation| operation.availability) {

@@ -1,14 +1,14 @@
-//! When a manager may be rebooted, demoted or terminated: one at a time, and never below the quorum.
+//! When a voter may be rebooted, demoted or terminated: one at a time, and never below the quorum.
 
 use kit_model::{
-    Action, Address, Approval, Condition, Generation, Node, NodeRole, NodeState, Operation, OperationKind, Role,
+    Action, Address, Approval, Condition, Generation, Node, NodeRole, NodeState, Operation, OperationKind, Role, Step,
 };
 
 use super::{MemberContext, Planner, StepResult};
 
 impl<'s> Planner<'s> {
     /// True if `address` belongs to the group of managers.
-    fn is_manager(&self, address: &Address) -> bool {
+    pub(super) fn is_manager(&self, address: &Address) -> bool {
         self.input.spec.leader.as_deref() == Some(address.group())
     }
 
@@ -33,8 +33,46 @@ impl<'s> Planner<'s> {
         match it.group.role {
             Role::Manager => self.may_repair(it),
             Role::Stateful => self.may_stop_service(it),
-            Role::Worker | Role::Plain => Ok(()),
+            Role::Worker | Role::Plain => self.check_no_vote(it),
         }
+    }
+
+    /// Checks that a worker has no vote. One that a person promoted is demoted first, by the rules for managers.
+    pub(super) fn check_no_vote(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let Some(node) = it.observed.nodes.iter().find(|node| node.may_vote()) else { return Ok(()) };
+        if node.role == NodeRole::Manager && node.is_healthy_voter() {
+            self.may_demote(it)?;
+        }
+        Err(self.demote_worker(&it.address, node))
+    }
+
+    /// Checks that only managers vote, and demotes a worker that does. Kit does that before it moves the leadership, because a worker has
+    /// no controller, and before it removes a manager, because the quorum must not depend on a machine that cannot return as its node.
+    pub(super) fn check_only_managers_vote(&mut self) -> StepResult {
+        let input = self.input;
+        let is_worker = |address: &&Address| !self.is_manager(address) && input.spec.content_of(address).is_some();
+        let mut voters = input.swarm.nodes.iter().filter(|node| node.may_vote());
+        let Some((address, node)) = voters.find_map(|node| Some((node.address.as_ref().filter(is_worker)?, node)))
+        else {
+            return Ok(());
+        };
+        Err(self.demote_worker(address, node))
+    }
+
+    /// Demotes a worker that a person promoted. Returns the condition to wait for.
+    fn demote_worker(&mut self, address: &Address, node: &Node) -> Condition {
+        let is_planned = |step: &Step| matches!(&step.action, Action::SetRole { node: id, .. } if *id == node.id);
+        let result = if node.role == NodeRole::Worker || self.steps.iter().any(is_planned) {
+            Ok(())
+        } else if node.is_unknown() {
+            Err(Condition::NodeUnknown { node: node.id.clone() })
+        } else {
+            let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Worker };
+            (self.input.voters.may_demote(node.is_healthy_voter().then_some(address)))
+                .and_then(|()| self.start_repair(address))
+                .and_then(|()| self.add_step(address, action, "it was promoted by hand, but is a worker in the file"))
+        };
+        result.err().unwrap_or_else(|| Condition::Demoting { node: node.id.clone() })
     }
 
     /// Checks that a manager may be repaired, which may stop it.
@@ -203,6 +241,7 @@ impl<'s> Planner<'s> {
 
     fn prepare_transfer(&mut self, it: &MemberContext<'s>) -> StepResult {
         self.may_disrupt(it)?;
+        self.check_only_managers_vote()?;
         let revision = self.update_revision(it).unwrap_or(&self.input.spec.revision);
         self.start(&it.address, OperationKind::Update, revision, 0)?;
         self.check_deregistered(it)?;

@@ -8,13 +8,16 @@ use kit_model::{
 };
 
 use super::member::has_wanted_settings;
-use super::{MemberContext, Planner, RESERVED_FOR_MANAGERS, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::observed::ObservedState;
 use crate::reconcile_state::ReconcileState;
 use crate::repair::machine_request;
 
 /// Number of slots of a group that report their own conditions. For more of them, the group reports how many are ready.
 const MAX_REPORTED_SLOTS: usize = 16;
+
+/// Maximum number of ranges of slots in a new batch, so that it fits into the cluster state.
+const MAX_RANGES: usize = 64;
 
 impl<'s> Planner<'s> {
     /// Plans the next step of each member. Members with an open operation come first, in the order of their turns.
@@ -154,7 +157,7 @@ impl<'s> Planner<'s> {
             } else if let Err(condition) = self.check_failures(address) {
                 self.wait(Some(address), condition);
             } else {
-                if let Err(condition) = self.start(address, OperationKind::Update, revision, RESERVED_FOR_MANAGERS) {
+                if let Err(condition) = self.start(address, OperationKind::Update, revision, RESERVED_OPERATIONS) {
                     return self.wait(Some(address), condition);
                 }
                 unavailable = unavailable.saturating_add(1);
@@ -245,6 +248,7 @@ impl<'s> Planner<'s> {
                 result => self.report(&it.address, result),
             }
         }
+        limit_ranges(&mut chosen);
         let (Some(first), Some(last)) = (chosen.first(), chosen.last()) else { return Ok(()) };
         // Providers still list the machines that autoscaling removed. A machine that failed also has a node.
         let has_failed = |it: &MemberContext<'s>| it.observed.dead().is_some() && group.autoscale.is_none();
@@ -252,7 +256,7 @@ impl<'s> Planner<'s> {
         let kind = if chosen.iter().any(was_used) { OperationKind::Repair } else { OperationKind::Create };
         let revision = self.repair_revision(group, &last.address, None);
         if chosen.len() == 1 {
-            self.start(&first.address, kind, revision, RESERVED_FOR_MANAGERS)?;
+            self.start(&first.address, kind, revision, RESERVED_OPERATIONS)?;
             self.plan_member(first);
             return Ok(());
         }
@@ -285,6 +289,7 @@ impl<'s> Planner<'s> {
     /// Checks that the former machine of an empty slot is gone.
     fn may_create_slot(&self, it: &MemberContext<'s>) -> StepResult {
         let input = self.input;
+        self.check_failures(&it.address)?;
         if it.observed.dead().is_some() && input.inventory.complete && it.group.role != Role::Plain {
             return Ok(());
         }
@@ -305,7 +310,7 @@ impl<'s> Planner<'s> {
     }
 
     /// A machine of `group` that the revision removes and that still runs.
-    fn surplus(&self, group: &GroupSpec) -> Option<&'s Address> {
+    pub(super) fn surplus(&self, group: &GroupSpec) -> Option<&'s Address> {
         let observed = &self.input.observed;
         let is_surplus =
             |address: &&&Address| address.group() == group.name && observed.member(address).live().any(counts);
@@ -359,6 +364,13 @@ fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
         _ => false,
     };
     is_settled && it.observed.assess(it.group.role, false).is_healthy()
+}
+
+/// Keeps the slots of the first [`MAX_RANGES`] ranges.
+fn limit_ranges(slots: &mut Vec<&MemberContext<'_>>) {
+    if let Some(&(first, _)) = ranges(slots.iter().filter_map(|it| it.address.slot())).get(MAX_RANGES) {
+        slots.retain(|it| it.address.slot() < Some(first));
+    }
 }
 
 /// Returns ascending numbers as ranges that include both ends.

@@ -2,7 +2,8 @@
 
 use kit_model::{Action, Condition, Machine, OperationKind};
 
-use super::{MemberContext, Planner, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use crate::reconcile_state::Reboot;
 
 impl<'s> Planner<'s> {
     /// Runs the power command of a host after its node was down for the grace period. `why` is the error of the connection.
@@ -18,21 +19,27 @@ impl<'s> Planner<'s> {
         let stays = |because: &str| Condition::HostUnreachable { why: why.to_owned(), because: because.to_owned() };
         if let Some(operation) = self.next_state.state().operation(address) {
             let open_ms = input.reconcile_state.operation_for(address, input.now);
-            let limit_ms = if operation.rebooted { input.policy.host_boot_ms } else { input.policy.join_ms };
-            let failure = input.reconcile_state.failed_reboot(address).filter(|_| operation.rebooted);
-            if open_ms < limit_ms && failure.is_none() {
-                return Err(if operation.rebooted {
-                    waits(true, limit_ms - open_ms)
-                } else {
-                    stays("Kit continues its work on the host when it answers")
-                });
-            }
+            let failure = match input.reconcile_state.reboot(address, input.now) {
+                _ if !operation.rebooted && open_ms < input.policy.join_ms => {
+                    return Err(stays("Kit continues its work on the host when it answers"));
+                }
+                (Reboot::Done, since_ms) if since_ms < input.policy.host_boot_ms => {
+                    return Err(waits(true, input.policy.host_boot_ms - since_ms));
+                }
+                (Reboot::Done, _) => Some("no answer after a restart"),
+                (Reboot::Refused(error), _) => Some(error.as_str()),
+                (Reboot::Unconfirmed, _) => {
+                    self.check_reboot_settled(address)?;
+                    Some("its power command did not report a result")
+                }
+                (Reboot::Unsent, _) => None,
+            };
             // Other members must not wait for it. A drained node keeps its operation, which restores its availability.
             if operation.availability.is_some() {
                 return Err(stays("restart it, or remove it from the file"));
             }
-            if operation.rebooted {
-                self.next_state.fail(address, failure.unwrap_or("no answer after a restart"));
+            if let Some(failure) = failure {
+                self.next_state.fail(address, failure);
             }
             self.end(address);
         }
@@ -49,11 +56,15 @@ impl<'s> Planner<'s> {
         if down_ms < it.group.grace_ms {
             return Err(waits(false, it.group.grace_ms - down_ms));
         }
+        if input.state.operations.contains_key(address) {
+            // The end of the former operation is committed first, so that its reboot does not count for the next one.
+            return Err(waits(false, 0));
+        }
         let may_restart =
             input.check_election().and_then(|()| self.check_mass_failure(it)).and_then(|()| self.may_stop(it));
         may_restart.inspect_err(|_| self.wait(Some(address), waits(false, 0)))?;
         let revision = self.repair_revision(it.group, address, None);
-        self.start(address, OperationKind::Repair, revision, it.reserved())?;
+        self.start(address, OperationKind::Repair, revision, RESERVED_OPERATIONS)?;
         let action = Action::RebootMachine { machine: machine.id.clone() };
         let sent = self.add_step(address, action, format!("host does not answer for {} s", down_ms / 1000));
         sent.inspect_err(|_| self.next_state.cancel(address))?;

@@ -9,11 +9,11 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, Availability, BootReport, Condition, Generation, GroupSpec, HostProblem, MEMBER_LABEL,
-    Machine, MachineId, MachineRequest, MachineState, Node, NodeRole, NodeState, Operation, OperationKind,
-    Reachability, RevisionId, Role, ServiceStage, SnapshotId, Token, Volume,
+    Machine, MachineId, MachineRequest, MachineState, NewNodeReason, Node, NodeRole, NodeState, Operation,
+    OperationKind, Reachability, RevisionId, Role, ServiceStage, SnapshotId, Token, Volume,
 };
 
-use super::{MemberContext, Planner, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::observed::NodeHealth;
 use crate::repair::{self, RepairStep, machine_request, with_boot};
 
@@ -25,6 +25,11 @@ impl<'s> Planner<'s> {
     }
 
     fn next_step(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let is_lost_vote = |node: &&Node| node.may_vote() && node.state == NodeState::Down;
+        if !it.is_manager() && it.observed.nodes.iter().any(is_lost_vote) {
+            // A promoted worker that is down only raises the majority.
+            self.check_no_vote(it)?;
+        }
         let operation = self.next_state.state().operation(&it.address);
         let pending = operation.iter().flat_map(|operation| &operation.pending_termination);
         let mut pending = pending.filter_map(|id| it.observed.machine(id));
@@ -65,6 +70,9 @@ impl<'s> Planner<'s> {
     pub(super) fn mark_and_terminate(&mut self, it: &MemberContext<'s>, machine: &Machine, why: &str) -> StepResult {
         if it.address == *self.input.me {
             return Err(self.replace_leader(it));
+        }
+        if !it.is_manager() {
+            self.check_no_vote(it)?;
         }
         self.next_state.operation(&it.address)?.pending_termination.insert(machine.id.clone());
         self.note_stopped(it);
@@ -172,7 +180,7 @@ impl<'s> Planner<'s> {
         let kind = if is_new { OperationKind::Create } else { OperationKind::Repair };
         let revision = self.repair_revision(it.group, address, dead);
         let steps = self.steps.len();
-        self.start(address, kind, revision, it.reserved())?;
+        self.start(address, kind, revision, RESERVED_OPERATIONS)?;
         let operation = self.next_state.state().operation(address);
         let result = operation.map_or(Ok(()), |operation| self.create_machine(it, &operation));
         if self.steps.len() == steps {
@@ -205,7 +213,7 @@ impl<'s> Planner<'s> {
         let token = Token::of_generation(&input.state.uid, address, operation.generation);
         let request = machine_request(&input.state.uid, spec, address, operation.generation, token);
         let Some(mut request) = request else { return Err(Condition::CannotReproduce) };
-        if self.joins_as_new_node(it, operation) {
+        if self.joins_as_new_node(it) {
             request = with_boot(request, |boot| boot.new_node = true);
         }
         let is_recorded = match &operation.request_hash {
@@ -273,6 +281,8 @@ impl<'s> Planner<'s> {
             }
             self.may_stop(it)?;
         }
+        // Without space for the next attempt, the same failure would be counted in each plan.
+        self.next_state.operation(address)?;
         self.next_state.fail(address, why);
         let last_good = input.state.last_good.get(&it.group.name);
         let last_good = last_good.filter(|last_good| {
@@ -359,14 +369,9 @@ impl<'s> Planner<'s> {
             self.next_state.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
             return self.mark_and_terminate(it, machine, "its boot fails, and its configuration has changed");
         }
-        if operation.is_some_and(|operation| operation.rebooted) {
-            // After a stop and a start, the time counts from the start.
-            let since = input.reconcile_state.operation_for(address, input.now);
-            let since = input.reconcile_state.down_for(address, input.now).map_or(since, |down| down.min(since));
-            if since < input.policy.reboot_ms {
-                return Err(Condition::Rebooting { left_ms: input.policy.reboot_ms - since });
-            }
-            return self.replace_after_reboot(it, machine);
+        if operation.is_some_and(|operation| operation.rebooted && machine.ownership.generation < operation.generation)
+        {
+            return self.continue_reboot(it, machine);
         }
         let is_joining = input.reconcile_state.joining_for(address, &machine.id, input.now) < input.policy.join_ms;
         match operation {
@@ -390,6 +395,11 @@ impl<'s> Planner<'s> {
             Some(operation) => {
                 let why = match it.observed.service_on(machine).and_then(|service| service.failure.as_ref()) {
                     Some(why) => format!("its service did not become healthy: {why}"),
+                    None if it.group.role == Role::Worker && it.has_volume() && it.observed.nodes.is_empty() => {
+                        format!(
+                            "its node did not join; if its volume is from a removed node, run `kitc resume --rejoin {address}`"
+                        )
+                    }
                     None => format!("the node of machine {} did not join", machine.id),
                 };
                 self.count_failure(it, operation, &why, Some(machine))
@@ -434,7 +444,7 @@ impl<'s> Planner<'s> {
         self.mark_and_terminate(it, machine, WHY)
     }
 
-    /// Returns the loss of Swarm state that the machine reported at boot, if any.
+    /// Returns the reason why the machine cannot return as the node on its volume, if one is known.
     fn lost_state(
         &self,
         it: &MemberContext<'s>,
@@ -442,60 +452,34 @@ impl<'s> Planner<'s> {
         machine: &Machine,
         node: Option<&Node>,
     ) -> Option<Condition> {
-        let is_rejoining = operation.is_some_and(|operation| {
-            operation.generation == machine.ownership.generation && self.joins_as_new_node(it, operation)
-        });
-        let had_state = it.observed.volume().is_some_and(|volume| volume.formed) && !is_rejoining;
-        let (why, keeps_disk) = match self.input.reconcile_state.boot_report(&it.address)? {
-            BootReport::NewNode(found) if had_state => (found.to_string(), true),
-            BootReport::DockerFails(why) if had_state => (format!("Docker fails at every start: {why}"), true),
-            BootReport::Refused(why) => (why.clone(), false),
+        let is_old_state = it.has_volume() && !self.is_rejoining(it, operation, machine);
+        // Only the volumes of managers are tagged. A worker without Swarm state joins without an approval.
+        let is_formed = is_old_state && it.observed.volume().is_some_and(|volume| volume.formed);
+        let has_no_node = is_old_state && it.group.role != Role::Stateful && it.observed.nodes.is_empty();
+        let (why, keeps_disk) = match self.input.reconcile_state.boot_report(&it.address) {
+            Some(BootReport::Refused(why)) => (why.clone(), false),
+            Some(BootReport::NewNode(reason)) if is_formed || (is_old_state && *reason != NewNodeReason::NoState) => {
+                (reason.to_string(), true)
+            }
+            Some(BootReport::DockerFails(why)) if is_formed || has_no_node => {
+                (format!("Docker fails at every start: {why}"), true)
+            }
+            _ if has_no_node && (is_formed || self.has_lost_node(it, operation, machine)) => {
+                (NewNodeReason::NodeRemoved.to_string(), true)
+            }
             _ => return None,
         };
         Some(Condition::NewNode { node: node.map(|node| node.id.clone()), why, keeps_disk })
     }
 
-    /// Reboots a machine after its node or service was down for the grace period.
-    fn reboot(&mut self, it: &MemberContext<'s>, machine: &Machine, has_reported: bool) -> StepResult {
+    /// True if a worker without a node had one on this volume, and does not join again by itself.
+    fn has_lost_node(&self, it: &MemberContext<'s>, operation: Option<&Operation>, machine: &Machine) -> bool {
         let input = self.input;
-        let address = &it.address;
-        let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
-        if has_reported && down_ms < it.group.grace_ms {
-            let grace_left_ms = it.group.grace_ms - down_ms;
-            return Err(match it.observed.service_on(machine).and_then(|service| service.failure.clone()) {
-                Some(why) => Condition::ServiceDown { why, grace_left_ms: Some(grace_left_ms) },
-                None => Condition::NodeDown { grace_left_ms },
-            });
-        }
-        input.check_election()?;
-        self.check_failures(address)?;
-        self.check_mass_failure(it)?;
-        self.may_stop(it)?;
-        let revision = self.repair_revision(it.group, address, Some(machine));
-        self.start(address, OperationKind::Repair, revision, it.reserved())?;
-        self.next_state.operation(address)?.rebooted = true;
-        self.note_stopped(it);
-        let action = Action::RebootMachine { machine: machine.id.clone() };
-        let what = if it.group.role == Role::Stateful { "service" } else { "node" };
-        self.add_step(address, action, format!("{what} is down for {} s", down_ms / 1000))
-    }
-
-    /// Replaces a machine if its node stays down after a reboot.
-    fn replace_after_reboot(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
-        const WHY: &str = "it stayed down after a reboot";
-        self.input.check_election()?;
-        self.check_mass_failure(it)?;
-        self.may_stop(it)?;
-        self.next_state.operation(&it.address)?.rebooted = false;
-        let has_joined = !it.is_manager() && it.observed.node_of(machine).is_some();
-        if !has_joined && !self.input.reconcile_state.was_healthy_with(&it.address, &machine.id) {
-            self.next_state.fail(&it.address, WHY);
-            if let Err(condition) = self.check_failures(&it.address) {
-                self.end(&it.address);
-                return Err(condition);
-            }
-        }
-        self.mark_and_terminate(it, machine, WHY)
+        let is_used = |volume: &Volume| volume.ownership.generation < machine.ownership.generation;
+        let is_late = input.reconcile_state.joining_for(&it.address, &machine.id, input.now) >= input.policy.join_ms;
+        // A machine can join only during its operation.
+        let cannot_join = operation.is_none() || (is_late && it.observed.volume().is_some_and(is_used));
+        cannot_join && self.had_volume(it) && !input.state.failures.contains_key(&it.address)
     }
 
     /// Promotes the node of a manager. The entry that it replaces is demoted first.
@@ -541,6 +525,10 @@ impl<'s> Planner<'s> {
         if operation.is_some_and(|operation| is_former(operation, machine)) {
             return self.continue_update(it, machine, node);
         }
+        if self.is_rejoining(it, operation, machine) {
+            // The order was for the former node. It must not discard the state of the new one.
+            self.next_state.withdraw(&Approval::Rejoin(address.clone()));
+        }
         if let Some(node) = node
             && (self.remove_former_node(it, node)? || self.change_node(it, operation, node)?)
         {
@@ -553,13 +541,13 @@ impl<'s> Planner<'s> {
         };
         if operation.rebooted {
             // The operation must still be open when a late reboot arrives.
-            let left_ms = input.reconcile_state.reboot_left(address, input.now, input.policy);
-            if left_ms > 0 {
-                return Err(Condition::OutcomeUnknown { what: "reboot machine".to_owned(), left_ms });
-            }
+            self.check_reboot_settled(address)?;
         }
-        let must_stabilize =
-            operation.kind == OperationKind::Update || (it.is_manager() && operation.kind != OperationKind::Create);
+        // A new machine has Kit's engine labels. A node without them may be that of the former machine, which is not reported as down yet.
+        let may_be_former = operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
+        let must_stabilize = operation.kind == OperationKind::Update
+            || (it.is_manager() && operation.kind != OperationKind::Create)
+            || may_be_former;
         if must_stabilize && !input.is_stable(address) {
             let healthy_ms = input.reconcile_state.healthy_for(address, input.now);
             return Err(Condition::Stabilizing { left_ms: input.policy.stable_ms - healthy_ms });
@@ -704,7 +692,7 @@ pub fn has_labels_of(group: &GroupSpec, node: &Node) -> bool {
         && group.labels.iter().all(|(name, value)| node.labels.get(name) == Some(value))
 }
 
-/// Returns the labels of a node if they must change: those of its group, and for a manager the record of its member.
+/// Returns the labels of a node if they must change: those of its group, and the record of its member.
 fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BTreeMap<String, String>> {
     // Set before the node is drained, and removed after it accepts tasks again.
     let is_marked = match node.availability {
@@ -719,7 +707,8 @@ fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BT
     if !group.labels.is_empty() {
         labels.insert(OWN_LABELS.to_owned(), Vec::from_iter(group.labels.keys().map(String::as_str)).join(","));
     }
-    if group.role == Role::Manager {
+    // Thousands of slots would need as many writes, so their engine labels suffice as long as they are there.
+    if address.slot().is_none() || !node.claims(address) {
         labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
     }
     labels.remove(NO_TASKS);
@@ -879,13 +868,12 @@ impl<'s> Planner<'s> {
         if let Some(member) = self.service_member(it) {
             return member.stage == ServiceStage::Joined;
         }
-        let had_volume = || {
-            let last_good = self.input.state.last_good.get(&it.group.name);
-            last_good
-                .and_then(|revision| self.input.specs.get(revision))
-                .is_some_and(|spec| spec.has_volume(&it.address))
-        };
-        !it.observed.nodes.is_empty() || (!it.is_manager() && (!it.observed.machines.is_empty() || had_volume()))
+        !it.observed.nodes.is_empty() || (!it.is_manager() && (!it.observed.machines.is_empty() || self.had_volume(it)))
+    }
+
+    /// True if the member was healthy with a volume in the last good revision of its group.
+    fn had_volume(&self, it: &MemberContext<'s>) -> bool {
+        self.last_good(&it.group.name).is_some_and(|spec| spec.has_volume(&it.address))
     }
 
     /// Removes the nodes of a member that lost its state, after the demotion of managers. Returns true once none is left.
@@ -937,17 +925,27 @@ impl<'s> Planner<'s> {
         self.mark_and_terminate(it, machine, "replacing it was approved")
     }
 
-    /// True if the machine of `operation` must discard the Swarm state on its volume, because the Swarm has no node of the member.
-    /// For a manager, Kit must have removed the node itself, or an operator must have approved it.
-    pub(super) fn joins_as_new_node(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
-        let may_rejoin = self.is_approved(&Approval::Rejoin(it.address.clone()));
-        let was_used = |volume: &Volume| volume.ownership.generation < operation.generation;
+    /// True if a new machine must discard the Swarm state on its volume. Only the cluster state orders that: an operator approved it, or
+    /// Kit itself removed the member's node. A missing node is no order.
+    pub(super) fn joins_as_new_node(&self, it: &MemberContext<'s>) -> bool {
         it.has_volume()
+            && matches!(it.group.role, Role::Manager | Role::Worker)
             && it.observed.nodes.is_empty()
-            && match it.group.role {
-                Role::Manager => may_rejoin,
-                Role::Worker => may_rejoin || it.observed.volume().is_some_and(was_used),
-                Role::Plain | Role::Stateful => false,
-            }
+            && self.is_approved(&Approval::Rejoin(it.address.clone()))
+    }
+
+    /// True if `operation` created `machine` with the order to discard the Swarm state on its volume.
+    fn is_rejoining(&self, it: &MemberContext<'s>, operation: Option<&Operation>, machine: &Machine) -> bool {
+        let Some(operation) = operation.filter(|operation| operation.generation == machine.ownership.generation) else {
+            return false;
+        };
+        if !self.is_approved(&Approval::Rejoin(it.address.clone())) {
+            return false;
+        }
+        let (uid, token) = (&self.input.state.uid, machine.ownership.token.clone());
+        let spec = self.input.specs.get(&operation.revision);
+        let request = spec.and_then(|spec| machine_request(uid, spec, &it.address, operation.generation, token));
+        let hash = request.map(|request| with_boot(request, |boot| boot.new_node = true).hash);
+        hash == operation.request_hash
     }
 }

@@ -5,18 +5,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Amount, Approval, Condition, ContentHash, GroupSpec, MEMBER_LABEL, Machine, MachineState, Node,
-    NodeRole, NodeState, OperationKind, Role,
+    Action, Address, Amount, Condition, ContentHash, GroupSpec, MEMBER_LABEL, Machine, MachineState, Node, NodeRole,
+    NodeState, OperationKind, Role,
 };
 
 use super::{MemberContext, Planner, StepResult};
+use crate::observed::NodeHealth;
 use crate::repair::{self, RepairStep};
 
 /// Time for the tasks of a node to move, if its group no longer exists.
 const DRAIN_MS: u64 = 300_000;
 
-/// Number of operations that only managers may use while workers are removed. It is smaller than for other operations, because slots
-/// may wait for a removal, and must not fill the cluster state before it.
+/// Number of operations that removals of workers leave free. It is smaller than for creations, because slots may wait for a removal, and
+/// must not fill the cluster state before it.
 const RESERVED_WHILE_REMOVING: usize = 5;
 
 impl<'s> Planner<'s> {
@@ -68,8 +69,9 @@ impl<'s> Planner<'s> {
             let answers = input.observed.member(address).has_healthy_voter();
             (managers && *address == input.me, !is_open, answers, address.group(), Reverse(address.slot()))
         });
+        let successor = if managers || removed.is_empty() { None } else { self.unready_successor() };
         for address in removed {
-            let result = self.remove_member(address, managers);
+            let result = self.remove_member(address, managers, successor.as_ref());
             let is_full = result == Err(Condition::TooManyOperations);
             self.report(address, result);
             if is_full {
@@ -78,8 +80,53 @@ impl<'s> Planner<'s> {
         }
     }
 
+    /// Returns a worker that its group's last good revision does not have, and that is not ready yet.
+    fn unready_successor(&self) -> Option<Address> {
+        let input = self.input;
+        let groups = input.spec.groups.values().filter(|group| group.role != Role::Manager);
+        // The slots of a group that shrinks wait for its removals.
+        let mut groups = groups.filter(|group| !group.members.is_empty() || self.surplus(group).is_none());
+        groups.find_map(|group| {
+            let former = self.last_good(&group.name);
+            let is_new = |address: &Address| former.is_none_or(|former| former.content_of(address).is_none());
+            let is_ready = |address: &Address| {
+                input.observed.is_healthy(address) && self.next_state.state().intent(address).is_none()
+            };
+            group.addresses().find(|address| is_new(address) && !is_ready(address))
+        })
+    }
+
+    /// Checks that a worker may start to leave. One that serves stays until its `successor` is ready. Those of a group that no longer
+    /// exists leave within that group's budget.
+    fn may_leave(&self, it: &MemberContext<'s>, successor: Option<&Address>) -> StepResult {
+        let input = self.input;
+        let name = it.address.group();
+        let group = self.removed_group(name).unwrap_or(it.group);
+        let health = it.observed.assess(group.role, false);
+        let serves = health.may_run() && !matches!(health.node, NodeHealth::Down | NodeHealth::Missing);
+        // A new member may need its IP address, and a hook has decided for itself.
+        let is_urgent = it.observed.live().any(|machine| input.uses_ip_of_another(machine))
+            || group.autoscale.is_some() && input.spec.groups.contains_key(name);
+        if !serves || is_urgent {
+            return Ok(());
+        }
+        if let Some(successor) = successor {
+            return Err(Condition::WaitingForSuccessor { successor: successor.clone() });
+        }
+        let Some(group) = self.removed_group(name) else { return Ok(()) };
+        let leaving = self.next_state.state().operations.keys().filter(|address| address.group() == name).count();
+        let (unavailable, allowed) =
+            (u32::try_from(leaving).unwrap_or(u32::MAX), group.max_unavailable.of(group.count));
+        if unavailable < allowed.max(1) { Ok(()) } else { Err(Condition::Budget { unavailable, allowed }) }
+    }
+
+    /// Returns the last good settings of a group that the revision no longer has.
+    fn removed_group(&self, name: &str) -> Option<&'s GroupSpec> {
+        self.last_good(name)?.groups.get(name).filter(|_| !self.input.spec.groups.contains_key(name))
+    }
+
     /// Plans the next step of the removal of one member or slot.
-    fn remove_member(&mut self, address: &'s Address, is_manager: bool) -> StepResult {
+    fn remove_member(&mut self, address: &'s Address, is_manager: bool, successor: Option<&Address>) -> StepResult {
         let input = self.input;
         let removed = if is_manager { &input.removed_managers } else { &input.removed_workers };
         let group = input.spec.groups.get(address.group()).unwrap_or(removed);
@@ -103,8 +150,12 @@ impl<'s> Planner<'s> {
             _ => self.may_repair(&it)?,
         }
         if operation.is_none() {
-            let reserved = if is_manager { 0 } else { RESERVED_WHILE_REMOVING };
-            self.start(address, OperationKind::Remove, &input.spec.revision, reserved)?;
+            if !is_manager {
+                self.may_leave(&it, successor)?;
+            } else if voter.is_some_and(Node::is_healthy_voter) {
+                self.check_only_managers_vote()?;
+            }
+            self.start(address, OperationKind::Remove, &input.spec.revision, RESERVED_WHILE_REMOVING)?;
         }
         // Of two managers, the leader demotes itself: without its Docker Engine the other one would have no majority.
         let demotes_itself = voter.is_some() && input.voters.may_stop(address).is_err();
@@ -122,9 +173,9 @@ impl<'s> Planner<'s> {
         }
         if let Some(node) = it.observed.nodes.iter().find(|node| it.observed.is_gone(node)) {
             self.remove_node(address, node, "removed from the revision".to_owned())?;
-            if it.observed.volume().is_some_and(|volume| volume.formed) {
-                // If the member is added again, its volume proves nothing about a lost node.
-                self.next_state.approve(Approval::Rejoin(address.clone()));
+            if it.observed.volume().is_some() {
+                // If the member is added again, the state of this node is of no use.
+                self.next_state.order_rejoin(address);
             }
             return Ok(());
         }
@@ -176,7 +227,8 @@ impl<'s> Planner<'s> {
         }
         self.check_deregistered(it)?;
         let is_busy = |node: &&&Node| node.state == NodeState::Ready && node.running_tasks > 0;
-        let drain_ms = if it.group.role == Role::Worker { it.group.drain_ms } else { DRAIN_MS };
+        let group = self.removed_group(it.address.group()).unwrap_or(it.group);
+        let drain_ms = if group.role == Role::Worker { group.drain_ms } else { DRAIN_MS };
         if let Some(node) = it.observed.nodes.iter().find(is_busy)
             && !self.drain(&it.address, node, drain_ms)?
         {

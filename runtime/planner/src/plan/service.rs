@@ -10,7 +10,7 @@ use kit_model::{
     ServiceMember, ServiceReport, ServiceStage, Spec,
 };
 
-use super::{MemberContext, Planner, RESERVED_FOR_MANAGERS, StepResult};
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::observed::NodeHealth;
 
 /// Member that leaves a service.
@@ -175,13 +175,7 @@ impl<'s> Planner<'s> {
             return Err(Condition::AnotherDisrupted { address });
         }
         let revision = &self.input.spec.revision;
-        self.next_state.start(
-            &it.address,
-            OperationKind::Create,
-            revision,
-            RESERVED_FOR_MANAGERS,
-            self.input.policy,
-        )?;
+        self.next_state.start(&it.address, OperationKind::Create, revision, RESERVED_OPERATIONS, self.input.policy)?;
         self.join_service(it, self.next_state.generation());
         match it.observed.live().next() {
             Some(machine) => self.mark_and_terminate(it, machine, "it has left the service, and joins again"),

@@ -108,7 +108,13 @@ pub fn ownership(address: &Address, generation: u64, image: &str) -> OwnershipTa
 
 fn short(address: &Address) -> String {
     let id = address.within_group().unwrap_or_default();
-    if address.group() == "workers" { format!("w{id}") } else { id.to_owned() }
+    if address.group() == "workers" {
+        format!("w{id}")
+    } else if address.slot().is_some() {
+        format!("{}{id}", address.group())
+    } else {
+        id.to_owned()
+    }
 }
 
 fn ip_of(address: &Address) -> Option<IpAddr> {
@@ -217,7 +223,7 @@ impl TestCluster {
             state: MachineState::Running,
             ip: ip_of(address),
         });
-        if address.group() != "workers" {
+        if address.slot().is_none() {
             self.inventory.volumes.push(Volume {
                 id: VolumeId::new(format!("v-{id}")),
                 ownership: ownership(address, 0, "volume"),
@@ -294,6 +300,10 @@ impl TestCluster {
                 if has("snapshots") {
                     let daily = SnapshotPolicy { every_ms: 24 * HOUR_MS, keep: 7 };
                     made.members.values_mut().for_each(|member| member.snapshots = Some(daily));
+                }
+                if let Some(name) = after("renamed") {
+                    let workers = made.groups.remove("workers").expect("the workers");
+                    made.groups.insert(name.to_owned(), GroupSpec { name: name.to_owned(), ..workers });
                 }
                 if has("no-tasks") {
                     made.groups.get_mut("managers").expect("the managers").tasks = false;
@@ -426,11 +436,13 @@ impl TestCluster {
                     revision: RevisionId::from(after("revision").unwrap_or("A")),
                     request_hash: after("request").map(ContentHash::from),
                     pending_termination: after("terminating").map(MachineId::from).into_iter().collect(),
-                    rebooted: has("rebooted"),
+                    rebooted: has("rebooted") || has("rebooting"),
+                    reboot_confirmed: has("rebooted"),
                     availability: after("availability").map(|_| Availability::Active),
                     begun_wall_ms: 0,
                 };
                 self.state.operations.insert(at, operation);
+                self.state.format = self.state.needed_format();
             }
             "batch" => {
                 let (first, last) = words[2].split_once('-').unwrap_or((words[2], words[2]));
@@ -637,7 +649,7 @@ fn machine_state(word: &str) -> MachineState {
 
 fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
     let leads = address.as_str() == "managers.m1" && voter;
-    let record = (address.group() == "managers").then(|| (MEMBER_LABEL.to_owned(), address.to_string()));
+    let record = address.slot().is_none().then(|| (MEMBER_LABEL.to_owned(), address.to_string()));
     Node {
         id: NodeId::from(id),
         claim: Some(Claim { address: address.clone(), generation: Generation(generation) }),
@@ -669,6 +681,11 @@ fn change_node(node: &mut Node, word: &str) {
             node.role = NodeRole::Worker;
             node.manager = None;
         }
+        "promoted" => {
+            node.role = NodeRole::Manager;
+            node.manager = Some(ManagerStatus { leader: false, reachability: Reachability::Reachable });
+        }
+        "unlabelled" => node.claim = None,
         "demoting" => node.role = NodeRole::Worker,
         "unrecorded" => drop(node.labels.remove(MEMBER_LABEL)),
         "drained" => node.availability = Availability::Drain,

@@ -211,6 +211,7 @@ impl TestCluster {
                 request_hash: None,
                 pending_termination: Default::default(),
                 rebooted: false,
+                reboot_confirmed: false,
                 availability: None,
                 begun_wall_ms: self.now,
             },

@@ -1,0 +1,99 @@
+//! The reboot of a machine whose node or service is down. If that does not help, the machine is replaced.
+//!
+//! An operation records the reboot before it is sent. It counts as done only after the provider has confirmed it.
+
+use kit_model::{Action, Address, Condition, Machine, OperationKind, Role};
+
+use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
+use crate::reconcile_state::Reboot;
+
+impl<'s> Planner<'s> {
+    /// Reboots a machine after its node or service was down for the grace period.
+    pub(super) fn reboot(&mut self, it: &MemberContext<'s>, machine: &Machine, has_reported: bool) -> StepResult {
+        let input = self.input;
+        let address = &it.address;
+        let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
+        if has_reported && down_ms < it.group.grace_ms {
+            let grace_left_ms = it.group.grace_ms - down_ms;
+            return Err(match it.observed.service_on(machine).and_then(|service| service.failure.clone()) {
+                Some(why) => Condition::ServiceDown { why, grace_left_ms: Some(grace_left_ms) },
+                None => Condition::NodeDown { grace_left_ms },
+            });
+        }
+        input.check_election()?;
+        self.check_failures(address)?;
+        self.check_mass_failure(it)?;
+        self.may_stop(it)?;
+        let revision = self.repair_revision(it.group, address, Some(machine));
+        self.start(address, OperationKind::Repair, revision, RESERVED_OPERATIONS)?;
+        self.next_state.operation(address)?.rebooted = true;
+        self.note_stopped(it);
+        let action = Action::RebootMachine { machine: machine.id.clone() };
+        let what = if it.group.role == Role::Stateful { "service" } else { "node" };
+        self.add_step(address, action, format!("{what} is down for {} s", down_ms / 1000))
+    }
+
+    /// Continues an operation with a reboot while the node is still down.
+    pub(super) fn continue_reboot(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
+        let input = self.input;
+        match input.reconcile_state.reboot(&it.address, input.now) {
+            (Reboot::Unsent | Reboot::Unconfirmed, _) => {
+                self.check_reboot_settled(&it.address)?;
+                self.reboot(it, machine, false)
+            }
+            (Reboot::Refused(error), _) => {
+                self.replace_after_reboot(it, machine, &format!("it is down, and its reboot was refused: {error}"))
+            }
+            (Reboot::Done, since_ms) => {
+                // After a stop and a start, the time counts from the start.
+                let down_ms = input.reconcile_state.down_for(&it.address, input.now);
+                match input.policy.reboot_ms.saturating_sub(down_ms.map_or(since_ms, |down| down.min(since_ms))) {
+                    0 => self.replace_after_reboot(it, machine, "it stayed down after a reboot"),
+                    left_ms => Err(Condition::Rebooting { left_ms }),
+                }
+            }
+        }
+    }
+
+    /// Checks that no request to reboot the machine of `address` can still take effect.
+    pub(super) fn check_reboot_settled(&self, address: &Address) -> StepResult {
+        let input = self.input;
+        match input.reconcile_state.reboot(address, input.now) {
+            (Reboot::Unconfirmed, since_ms) if since_ms < input.policy.settle_ms => {
+                let left_ms = input.policy.settle_ms - since_ms;
+                Err(Condition::OutcomeUnknown { what: "reboot machine".to_owned(), left_ms })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Records the reboots that the provider confirmed, for later leaders.
+    pub(super) fn confirm_reboots(&mut self) {
+        let input = self.input;
+        for (address, _) in input.state.operations.iter().filter(|(_, operation)| operation.rebooted) {
+            if let (Reboot::Done, _) = input.reconcile_state.reboot(address, input.now)
+                && let Ok(operation) = self.next_state.operation(address)
+            {
+                operation.reboot_confirmed = true;
+            }
+        }
+    }
+
+    /// Replaces a machine that a reboot did not repair.
+    fn replace_after_reboot(&mut self, it: &MemberContext<'s>, machine: &Machine, why: &str) -> StepResult {
+        self.input.check_election()?;
+        self.check_mass_failure(it)?;
+        self.may_stop(it)?;
+        let operation = self.next_state.operation(&it.address)?;
+        (operation.rebooted, operation.reboot_confirmed) = (false, false);
+        let has_joined = !it.is_manager() && it.observed.node_of(machine).is_some();
+        if !has_joined && !self.input.reconcile_state.was_healthy_with(&it.address, &machine.id) {
+            self.next_state.fail(&it.address, why);
+            if let Err(condition) = self.check_failures(&it.address) {
+                self.end(&it.address);
+                return Err(condition);
+            }
+        }
+        self.mark_and_terminate(it, machine, why)
+    }
+}

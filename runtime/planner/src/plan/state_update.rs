@@ -1,0 +1,321 @@
+//! Changes of the cluster state in one plan, and the space that they may use.
+//!
+//! The state has [`MAX_STATE_BYTES`]. Managers may use all of it. Everything that concerns workers stays below a lower limit, so that a
+//! manager can always be repaired.
+
+use std::collections::BTreeMap;
+
+use kit_model::{
+    Address, Approval, Batch, ClusterState, Condition, Failures, Generation, MAX_STATE_BYTES, Operation, OperationKind,
+    Policy, RevisionId, Scaling, ServiceMember, Spec, StoppedUpdate,
+};
+
+/// Size up to which changes of workers may fill the cluster state. The rest holds the operations, failures and tickets of three managers.
+pub(super) const WORKER_LIMIT: usize = MAX_STATE_BYTES - (3 << 10);
+/// Size up to which operations of workers start. The rest is for their join tickets, and for batches that are split.
+const OPERATION_LIMIT: usize = WORKER_LIMIT - 1536;
+/// Size up to which operators may add orders for workers. The rest is for the operations that carry them out.
+const ORDER_LIMIT: usize = 9 << 10;
+
+/// Number of approvals up to which Kit adds its own for removed workers. Each has about 40 bytes, and stays as long as the volume.
+const MAX_REJOIN_ORDERS: usize = 32;
+
+/// Maximum size of an operation: address, revision, a hash and a machine ID.
+const OPERATION_BYTES: usize = 420;
+/// Space that stays free for each reserved operation. Few of them are needed at the same time.
+const RESERVED_OPERATION_BYTES: usize = OPERATION_BYTES / 3;
+/// Maximum size of a new batch without its slots.
+const BATCH_BYTES: usize = 320;
+/// Maximum size of one range of slots in a batch.
+const RANGE_BYTES: usize = 14;
+
+/// Space for the failures and stopped updates of all workers. A member whose failure could not be recorded is not replaced.
+const FAILURE_BYTES: usize = 3 << 10;
+/// Part of it that groups with failures may fill. So many failures are caused by a configuration, and must not stop other groups.
+const REPEATED_FAILURE_BYTES: usize = 2 << 10;
+/// Part of it in which errors have [`MAX_ERROR_CHARS`].
+const DETAILED_FAILURE_BYTES: usize = 1 << 10;
+/// Maximum length of a recorded error. The log has the complete one.
+const MAX_ERROR_CHARS: usize = 200;
+/// Maximum length of a worker's recorded error after [`DETAILED_FAILURE_BYTES`].
+const MAX_SHORT_ERROR_CHARS: usize = 40;
+
+/// Returns the size in bytes up to which a change for `address` may fill the cluster state.
+pub(crate) fn state_limit(spec: &Spec, address: &Address) -> usize {
+    if spec.leader.as_deref() == Some(address.group()) { MAX_STATE_BYTES } else { WORKER_LIMIT }
+}
+
+/// Returns the size in bytes up to which an operator's order for `address` may fill the cluster state.
+pub(crate) fn order_limit(spec: &Spec, address: &Address) -> usize {
+    if spec.leader.as_deref() == Some(address.group()) { MAX_STATE_BYTES } else { ORDER_LIMIT }
+}
+
+/// A cluster state that is being changed.
+pub(crate) struct StateUpdate<'a> {
+    state: ClusterState,
+    /// Name of the group of managers.
+    managers: Option<&'a str>,
+    /// Size after all open operations have grown to their maximum. It is measured when the first one of this run starts.
+    bytes: Option<usize>,
+    now_wall_ms: u64,
+}
+
+impl<'a> StateUpdate<'a> {
+    pub(crate) fn new(state: &ClusterState, managers: Option<&'a str>, now_wall_ms: u64) -> Self {
+        Self { state: state.clone(), managers, bytes: None, now_wall_ms }
+    }
+
+    fn is_manager(&self, address: &Address) -> bool {
+        self.managers == Some(address.group())
+    }
+
+    pub(crate) fn state(&self) -> &ClusterState {
+        &self.state
+    }
+
+    /// Returns the new state, or `None` if it is equal to `before`.
+    pub(crate) fn finish(mut self, before: &ClusterState) -> Option<Box<ClusterState>> {
+        self.state.format = self.state.needed_format();
+        (self.state != *before).then(|| Box::new(self.state))
+    }
+
+    /// Generation of the operations that this run starts.
+    pub(crate) fn generation(&self) -> Generation {
+        Generation(self.state.epoch.0.saturating_add(1))
+    }
+
+    /// Takes space for a change of workers, if `spare` more bytes stay free.
+    fn reserve(&mut self, bytes: usize, spare: usize) -> Result<(), Condition> {
+        let used = *self.bytes.get_or_insert_with(|| {
+            let operations = std::mem::take(&mut self.state.operations);
+            let used = self.state.size() + operations.len() * OPERATION_BYTES;
+            self.state.operations = operations;
+            used
+        });
+        let bytes_after = used + bytes;
+        if bytes_after + spare <= OPERATION_LIMIT {
+            self.bytes = Some(bytes_after);
+            Ok(())
+        } else if self.state.operations.is_empty() && self.state.batches.is_empty() {
+            // Nothing ends by itself, so no space becomes free.
+            Err(Condition::StateFull { bytes: bytes_after + spare, limit: OPERATION_LIMIT })
+        } else {
+            Err(Condition::TooManyOperations)
+        }
+    }
+
+    /// Starts an operation for `address`, or restarts it with a new generation. `reserved` operations stay free for other
+    /// workers. Managers always get one.
+    pub(crate) fn start(
+        &mut self,
+        address: &Address,
+        kind: OperationKind,
+        revision: &RevisionId,
+        reserved: usize,
+        policy: &Policy,
+    ) -> Result<(), Condition> {
+        let former = self.state.operations.get(address);
+        let mut operation = Operation::new(kind, self.generation(), revision.clone(), self.now_wall_ms);
+        if let Some(former) = former {
+            operation.pending_termination.clone_from(&former.pending_termination);
+            operation.availability = former.availability;
+        } else if !self.is_manager(address) {
+            let open = self.state.operations.keys().filter(|other| !self.is_manager(other)).count();
+            if open + reserved >= policy.max_open_operations {
+                return Err(Condition::TooManyOperations);
+            }
+            self.reserve(OPERATION_BYTES, reserved * RESERVED_OPERATION_BYTES)?;
+            self.leave_batch(address);
+        }
+        self.state.operations.insert(address.clone(), operation);
+        // The new generation has a new join ticket.
+        self.state.redeemed.remove(address);
+        Ok(())
+    }
+
+    /// Cancels the operation of `address` if this run started it.
+    pub(crate) fn cancel(&mut self, address: &Address) {
+        let generation = self.generation();
+        if self.state.operations.get(address).is_some_and(|operation| operation.generation == generation) {
+            self.state.operations.remove(address);
+        }
+    }
+
+    /// Starts a batch, with the generation of this run.
+    pub(crate) fn start_batch(&mut self, batch: Batch, policy: &Policy) -> Result<(), Condition> {
+        if self.state.batches.len() >= policy.max_batches {
+            return Err(Condition::TooManyOperations);
+        }
+        self.reserve(BATCH_BYTES + batch.slots.len() * RANGE_BYTES, OPERATION_BYTES)?;
+        self.state.batches.push(batch);
+        Ok(())
+    }
+
+    /// Returns the operation of `address` to be changed. One in a batch is separated from it.
+    ///
+    /// # Errors
+    /// When there is none, or no space for it.
+    pub(crate) fn operation(&mut self, address: &Address) -> Result<&mut Operation, Condition> {
+        if !self.state.operations.contains_key(address) {
+            let operation = self.state.operation(address).ok_or(Condition::TooManyOperations)?;
+            self.reserve(OPERATION_BYTES, 0)?;
+            self.leave_batch(address);
+            self.state.operations.insert(address.clone(), operation);
+        }
+        self.state.operations.get_mut(address).ok_or(Condition::TooManyOperations)
+    }
+
+    fn leave_batch(&mut self, address: &Address) {
+        let Some(slot) = address.slot() else { return };
+        for batch in self.state.batches.iter_mut().filter(|batch| batch.group == address.group()) {
+            if let Some(at) = batch.slots.iter().position(|&(first, last)| first <= slot && slot <= last) {
+                let (first, last) = batch.slots[at];
+                let parts = [(first, slot.saturating_sub(1)), (slot.saturating_add(1), last)];
+                batch.slots.splice(at..=at, parts.into_iter().filter(|(first, last)| first <= last));
+            }
+        }
+        self.state.batches.retain(|batch| !batch.slots.is_empty());
+    }
+
+    pub(crate) fn retain_batches(&mut self, keep: impl FnMut(&Batch) -> bool) {
+        self.state.batches.retain(keep);
+    }
+
+    /// Ends the operation of `address`.
+    pub(crate) fn end(&mut self, address: &Address) {
+        self.state.operations.remove(address);
+        self.leave_batch(address);
+        self.state.redeemed.remove(address);
+    }
+
+    /// Returns the size of the failures and stopped updates of workers.
+    fn failure_bytes(&self) -> usize {
+        let failures = self.state.failures.iter().filter(|(address, _)| !self.is_manager(address));
+        let failures = failures.map(|(address, failures)| address.as_str().len() + failures.last.len() + 25);
+        let stopped = self.state.stopped_updates.values().filter(|stopped| !self.is_manager(&stopped.because));
+        let stopped = stopped.map(|stopped| 2 * stopped.because.as_str().len() + stopped.why.len() + 110);
+        failures.chain(stopped).sum()
+    }
+
+    /// True if so many workers have failed that the groups with failures get no further attempts.
+    pub(crate) fn has_many_failures(&self) -> bool {
+        self.failure_bytes() >= REPEATED_FAILURE_BYTES
+    }
+
+    /// True if there is space to record a failure of `address`.
+    pub(crate) fn can_record_failure(&self, address: &Address) -> bool {
+        let failures = &self.state.failures;
+        if self.is_manager(address) || failures.contains_key(address) || !self.has_many_failures() {
+            return true;
+        }
+        self.failure_bytes() < FAILURE_BYTES && failures.keys().all(|other| other.group() != address.group())
+    }
+
+    /// Records a failure of `address`, if there is space for it.
+    pub(crate) fn fail(&mut self, address: &Address, why: &str) {
+        if !self.can_record_failure(address) {
+            return;
+        }
+        let is_detailed = self.is_manager(address) || self.failure_bytes() < DETAILED_FAILURE_BYTES;
+        let failures = self.state.failures.entry(address.clone()).or_insert(Failures { count: 0, last: String::new() });
+        failures.count = failures.count.saturating_add(1);
+        failures.last = why.chars().take(if is_detailed { MAX_ERROR_CHARS } else { MAX_SHORT_ERROR_CHARS }).collect();
+    }
+
+    /// Forgets the failures of workers that exceed their space. Only earlier versions recorded so many.
+    pub(crate) fn trim_failures(&mut self) {
+        while self.failure_bytes() > FAILURE_BYTES + DETAILED_FAILURE_BYTES {
+            let last = self.state.failures.keys().rfind(|address| !self.is_manager(address)).cloned();
+            let Some(address) = last else { return };
+            self.state.failures.remove(&address);
+        }
+    }
+
+    pub(crate) fn reset_failures(&mut self, address: &Address) {
+        self.state.failures.remove(address);
+    }
+
+    /// Stops the rolling update of `group`, because `address` failed.
+    pub(crate) fn stop_update(&mut self, group: &str, address: &Address) {
+        let why = self.state.failures.get(address).map(|failures| failures.last.clone()).unwrap_or_default();
+        let stopped = StoppedUpdate { revision: self.state.revision.clone(), because: address.clone(), why };
+        self.state.stopped_updates.entry(group.to_owned()).or_insert(stopped);
+    }
+
+    /// Removes all approvals for `address`, but not its order.
+    pub(crate) fn use_approvals(&mut self, address: &Address) {
+        self.state.approvals.retain(|approval| approval.address() != address || approval.is_order());
+    }
+
+    /// Removes the order for `address`, which is carried out.
+    pub(crate) fn end_order(&mut self, address: &Address) {
+        self.state.approvals.retain(|approval| approval.address() != address || !approval.is_order());
+    }
+
+    pub(crate) fn approve(&mut self, approval: Approval) {
+        self.state.approvals.insert(approval);
+    }
+
+    /// Orders that a removed member joins as a new node if it is added again. Without space for that, an operator has to approve it then.
+    pub(crate) fn order_rejoin(&mut self, address: &Address) {
+        if self.is_manager(address) || self.state.approvals.len() < MAX_REJOIN_ORDERS {
+            self.approve(Approval::Rejoin(address.clone()));
+        }
+    }
+
+    pub(crate) fn withdraw(&mut self, approval: &Approval) {
+        self.state.approvals.remove(approval);
+    }
+
+    pub(crate) fn set_last_good(&mut self, group: &str, revision: &RevisionId) {
+        self.state.last_good.insert(group.to_owned(), revision.clone());
+    }
+
+    /// Sets the members of a stateful service.
+    pub(crate) fn set_service(&mut self, group: &str, members: BTreeMap<String, ServiceMember>) {
+        self.state.services.insert(group.to_owned(), members);
+    }
+
+    /// Sets the count of an autoscaled group.
+    pub(crate) fn set_scaling(&mut self, group: &str, scaling: Scaling) {
+        self.state.scaling.insert(group.to_owned(), scaling);
+    }
+
+    /// Forgets which machines a destruction terminated.
+    pub(crate) fn forget_destroyed(&mut self) {
+        self.state.ended.clear();
+    }
+
+    /// Removes the data of groups that `spec` does not have. The last good revision of a group stays while it `has_machines`, because
+    /// their removal follows its settings.
+    pub(crate) fn retain_groups(&mut self, spec: &Spec, has_machines: impl Fn(&str) -> bool) {
+        self.state.last_good.retain(|group, _| spec.groups.contains_key(group) || has_machines(group));
+        self.state.stopped_updates.retain(|group, _| spec.groups.contains_key(group));
+        self.state.services.retain(|group, _| spec.groups.contains_key(group));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::{NodeRole, Nonce, Redemption};
+
+    use super::*;
+
+    #[test]
+    fn redeemed_ticket_ends_with_its_operation() {
+        let (address, other): (Address, Address) = ("managers.m2".into(), "managers.m3".into());
+        let (revision, policy) = ("A".into(), Policy::default());
+        let mut state = ClusterState::first("u".into(), "A".into());
+        for address in [&address, &other] {
+            let redeemed =
+                Redemption { generation: Generation(1), role: NodeRole::Manager, nonce: Nonce::new([1; 16]).hash() };
+            state.redeemed.insert(address.clone(), redeemed);
+        }
+        let mut update = StateUpdate::new(&state, None, 0);
+        update.end(&address);
+        assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&other]);
+        let mut update = StateUpdate::new(&state, None, 0);
+        update.start(&other, OperationKind::Repair, &revision, 0, &policy).unwrap();
+        assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&address]);
+    }
+}
