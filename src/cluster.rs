@@ -342,6 +342,9 @@ impl ClusterArgs {
     /// Completes a suggested command, so that it works when pasted: replaces `FILE` by the cluster's file, and adds the options that
     /// select the cluster.
     pub(crate) fn complete(&self, command: &str, cluster: &str, file: Option<&Path>) -> String {
+        if !command.starts_with("kitc ") {
+            return command.to_owned();
+        }
         let has_name = command.contains("FILE");
         let quoted = |path: &Path| {
             let path = files::display_path(path);

@@ -116,7 +116,7 @@ pub(crate) fn write(
         line("")?;
         let rows = report.rows(all);
         table(&rows, color, out)?;
-        if rows.len() < report.members.len() {
+        if rows.len() < report.members.len() + report.unmanaged_nodes.len() {
             writeln!(out, "\nLarge groups have one row. `kitc status --all` lists each node.")?;
         }
     }

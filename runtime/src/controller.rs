@@ -240,6 +240,7 @@ impl Controller {
     }
 
     fn emit(&self, log: &EventLog, report: Report) {
+        let report = Report { message: self.context.provider.wording().translate(&report.message), ..report };
         let record = EventRecord::new(self.context.clock.now().wall_ms, Some(self.member.clone()), report);
         if record.report.level > Level::Debug {
             log.event(&record);

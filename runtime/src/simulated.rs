@@ -359,7 +359,7 @@ fn truth_of(cloud: &SimCloud, all: bool) -> Vec<String> {
             gone += 1;
             continue;
         }
-        let state = crate::operator::machine_state(machine.state);
+        let state = kit_planner::machine_state(machine.state);
         let ip = machine.ip.map_or_else(|| "-".to_owned(), |ip| ip.to_string());
         let mut line = format!("{:<14} {:<16} {} {state}", machine.ownership.address.as_str(), ip, machine.id);
         if machine.frozen {

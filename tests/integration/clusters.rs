@@ -184,6 +184,44 @@ fn ip_conflict_is_reported_without_a_controller() {
     });
 }
 
+/// Changes what the simulated cloud has stored about a member: in `machines`, or in the Swarm's `entries`.
+fn edit_cloud(cluster: &Cluster, list: &str, address: &str, edit: impl Fn(&mut Value)) {
+    let path = cluster.path(".kit/sim/demo/cloud.json");
+    let mut file: Value = serde_json::from_slice(&std::fs::read(&path).expect("the cloud")).expect("JSON");
+    let records = file.pointer_mut(list).and_then(Value::as_object_mut).expect("a list of the cloud");
+    let is_of_member = |record: &&mut Value| record["address"] == address || record["marks"]["address"] == address;
+    edit(records.values_mut().find(is_of_member).expect("the member"));
+    std::fs::write(path, file.to_string()).expect("written");
+}
+
+#[test]
+fn status_shows_a_wrong_ip_a_promotion_and_a_node_without_a_member() {
+    const NODES: &str = "/cloud/swarm/entries";
+    let cluster = Cluster::applied();
+    let printed = || String::from_utf8_lossy(&cluster.run(&["status"]).stdout).into_owned();
+    let node = member(&cluster.status(), "workers.1")["nodes"][0]["id"].as_str().expect("an ID").to_owned();
+
+    edit_cloud(&cluster, NODES, "workers.1", |node| node["role"] = "manager".into());
+    assert!(printed().contains(&format!("[KIT7072]\n  Run: docker node demote {node}\n")), "{}", printed());
+    assert_eq!(member(&cluster.status(), "workers.1")["nodes"][0]["role"], "manager");
+
+    edit_cloud(&cluster, "/cloud/machines", "managers.m2", |machine| machine["ip"] = "172.31.16.77".into());
+    assert!(
+        printed().contains("has the IP address 172.31.16.77, but the file gives it 172.31.16.102"),
+        "{}",
+        printed()
+    );
+    assert_eq!(member(&cluster.status(), "managers.m2")["ip"], "172.31.16.77");
+
+    edit_cloud(&cluster, NODES, "workers.1", |node| {
+        node["ip"] = "192.0.2.9".into();
+        node["labels"] = serde_json::json!({});
+    });
+    assert!(printed().contains(&format!("node {node} at 192.0.2.9 belongs to no member")), "{}", printed());
+    assert!(printed().contains("Ready, not in the file"), "{}", printed());
+    assert_eq!(cluster.status()["unmanaged_nodes"][0]["id"], node.as_str());
+}
+
 #[test]
 fn leader_repair_survives_controller_crashes() {
     let mut cluster = Cluster::watched();

@@ -309,6 +309,12 @@ impl Approval {
     pub const fn discards_swarm_state(&self) -> bool {
         matches!(self, Self::ReplaceVolume(_) | Self::Rejoin(_) | Self::Restore { .. })
     }
+
+    /// True if an operator has looked at this member, and wants a new machine, volume or node for it.
+    #[must_use]
+    pub fn asks_for_repair_of(&self, member: &Address) -> bool {
+        self.address() == member && (self.discards_swarm_state() || matches!(self, Self::Replace { .. }))
+    }
 }
 
 /// Error of a cluster state.

@@ -90,6 +90,10 @@ pages! {
     "KIT7065": "the boot of a host failed",
     "KIT7066": "the cluster state is full",
     "KIT7067": "a removed machine keeps running until the new ones are Ready",
+    "KIT7071": "the cluster cannot recover by itself",
+    "KIT7072": "a worker was promoted by hand",
+    "KIT7073": "a node belongs to no member",
+    "KIT7074": "a machine has the wrong IP address",
 }
 
 #[cfg(test)]

@@ -255,6 +255,20 @@ impl Inventory {
         matches!(self.problems.get(machine), Some(HostProblem::Unreachable { .. }))
     }
 
+    /// Returns the problem of the host of `address`, if it has one.
+    #[must_use]
+    pub fn problem_of(&self, address: &Address) -> Option<&HostProblem> {
+        // Saves a search in clusters with thousands of machines.
+        self.problems.first_key_value()?;
+        self.machines_of(address).find_map(|machine| self.problems.get(&machine.id))
+    }
+
+    /// True if `address` has a host that does not answer.
+    #[must_use]
+    pub fn has_unreachable_host(&self, address: &Address) -> bool {
+        matches!(self.problem_of(address), Some(HostProblem::Unreachable { .. }))
+    }
+
     /// Returns all volumes, including those without a member.
     pub fn all_volumes(&self) -> impl Iterator<Item = &Volume> {
         self.volumes.iter().chain(&self.retired)

@@ -20,6 +20,7 @@ mod store;
 mod swarm;
 mod ticket;
 mod traits;
+mod wording;
 
 pub use ipnet::IpNet;
 
@@ -59,3 +60,4 @@ pub use ticket::{CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmP
 pub use traits::{
     Admission, LeaderDetector, NewHost, Provider, ProviderError, StateStore, StepLog, SwarmControl, VOLUME,
 };
+pub use wording::Wording;

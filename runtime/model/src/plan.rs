@@ -1,6 +1,7 @@
 //! Result of a planning run: requests, and the conditions that other changes wait for.
 
 use std::fmt;
+use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
@@ -284,6 +285,24 @@ pub enum Condition {
     BootFailed {
         why: String,
     },
+    /// The Swarm has no leader, and no controller has a step or a timer that changes that.
+    NeedsRecovery {
+        why: String,
+    },
+    /// The node of a worker is a manager.
+    PromotedByHand {
+        node: NodeId,
+    },
+    /// A node of the Swarm belongs to no member or slot.
+    UnmanagedNode {
+        node: NodeId,
+        ip: Option<IpAddr>,
+    },
+    /// The machine of a member does not have the member's IP address.
+    WrongIp {
+        actual: IpAddr,
+        wanted: IpAddr,
+    },
     #[serde(rename = "not-missed-yet")]
     NodeStillReady {
         node: NodeId,
@@ -310,6 +329,9 @@ impl Condition {
                 | Self::TooOld { .. }
                 | Self::PausedAfterFailures { .. }
                 | Self::RecoveryFailed { .. }
+                | Self::NeedsRecovery { .. }
+                | Self::PromotedByHand { .. }
+                | Self::WrongIp { .. }
                 | Self::VolumeDeleted { .. }
                 | Self::NewNode { .. }
                 | Self::MassFailure { .. }
@@ -339,7 +361,9 @@ impl Condition {
             Self::NewNode { .. } => format!("kitc resume --rejoin{address}"),
             Self::PausedAfterFailures { .. } => format!("kitc resume{address}"),
             Self::UpdateStopped { because, .. } => format!("kitc resume {because}"),
-            Self::RecoveryFailed { .. } => "kitc recover".to_owned(),
+            Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => "kitc recover".to_owned(),
+            Self::PromotedByHand { node } => format!("docker node demote {node}"),
+            Self::MassFailure { .. } | Self::WrongIp { .. } => format!("kitc replace{address}"),
             Self::NeedsOutage | Self::OperatorTerminates { .. } => "kitc apply FILE --allow-outage".to_owned(),
             Self::PairingChanged { .. } => "kitc rollback".to_owned(),
             _ => return None,
@@ -412,6 +436,10 @@ impl Condition {
             Self::BootFailed { .. } => "KIT7065",
             Self::StateFull { .. } => "KIT7066",
             Self::WaitingForSuccessor { .. } => "KIT7067",
+            Self::NeedsRecovery { .. } => "KIT7071",
+            Self::PromotedByHand { .. } => "KIT7072",
+            Self::UnmanagedNode { .. } => "KIT7073",
+            Self::WrongIp { .. } => "KIT7074",
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
@@ -525,6 +553,18 @@ impl fmt::Display for Condition {
             }
             Self::HostUnreachable { why, because } => write!(f, "host does not answer ({why}); {because}"),
             Self::BootFailed { why } => write!(f, "boot failed, and is repeated: {why}"),
+            Self::NeedsRecovery { why } => write!(f, "{why}, so the cluster cannot recover by itself"),
+            Self::PromotedByHand { .. } => write!(
+                f,
+                "its node was promoted by hand and counts for the quorum, but the file has it as a worker. Demote it on a manager"
+            ),
+            Self::UnmanagedNode { node, ip } => {
+                let at = ip.map(|ip| format!(" at {ip}")).unwrap_or_default();
+                write!(f, "node {node}{at} belongs to no member of the file; Kit neither repairs nor removes it")
+            }
+            Self::WrongIp { actual, wanted } => {
+                write!(f, "its machine has the IP address {actual}, but the file gives it {wanted}")
+            }
             Self::LeavingService { by: None } => {
                 write!(f, "leaves the service once all members that stay are healthy")
             }
@@ -554,7 +594,7 @@ impl fmt::Display for Condition {
             }
             Self::MassFailure { unhealthy, total } => write!(
                 f,
-                "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are"
+                "{unhealthy} of {total} nodes are down at once: automatic replacement is on hold until fewer are. If the network is not the cause, order the repair"
             ),
             Self::PausedAfterFailures { failures: 0, last } => write!(f, "replacement is on hold: {last}"),
             Self::PausedAfterFailures { failures, last } => {

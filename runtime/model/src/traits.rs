@@ -68,6 +68,11 @@ pub trait Provider: Send + Sync {
     /// Releases a cluster name, at the end of a destruction.
     async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError>;
 
+    /// Returns the words in which messages speak of its machines and volumes.
+    fn wording(&self) -> crate::Wording {
+        crate::Wording::Machines
+    }
+
     /// Returns true if a declared resource can change from one configuration to another while the cluster uses it. The kind of a member's volume is
     /// [`crate::VOLUME`].
     fn can_change(&self, _from: &Instance, _to: &Instance) -> bool {

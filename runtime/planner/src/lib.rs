@@ -4,11 +4,13 @@
 
 mod boot;
 mod change;
+mod drift;
 mod identity;
 mod join;
 mod lease_guard;
 mod observed;
 mod operator;
+mod outlook;
 mod plan;
 mod quorum;
 mod reconcile_state;
@@ -23,6 +25,7 @@ pub use change::{
     ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order, pause, resume,
     rollback_target,
 };
+pub use drift::{Drift, DriftKind, drift, host_problem, machine_state};
 pub use identity::identify_nodes;
 pub use join::{
     JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
@@ -34,6 +37,7 @@ pub use operator::{
     ForceNewCluster, TeardownPlan, allow_rejoin, bootstrap, changed_tags, force_new_cluster, is_formed, outage,
     plan_teardown, recover, restart, update_resources,
 };
+pub use outlook::{MAX_REPORT_AGE_MS, Next, Outlook, Promise, outlook};
 pub use plan::{has_labels_of, membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
 pub use reconcile_state::ReconcileState;

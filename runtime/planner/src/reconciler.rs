@@ -110,6 +110,8 @@ struct LastRun {
     inventory: Option<Arc<Inventory>>,
     swarm: Option<Arc<SwarmView>>,
     plan: Plan,
+    /// Time of the plan.
+    planned: Option<Now>,
     converged: bool,
 }
 
@@ -274,7 +276,7 @@ impl Reconciler {
     }
 
     /// Reports each new condition once. Members of a group with the same condition share one report.
-    fn report_conditions(&mut self, blocked: Vec<BlockedCondition>, out: &mut Vec<Effect>) {
+    fn report_conditions(&mut self, blocked: Vec<BlockedCondition>, now: Now, out: &mut Vec<Effect>) {
         let key = |blocked: &BlockedCondition| (blocked.address.clone(), blocked.reason.code());
         let mut new: Vec<(&BlockedCondition, usize)> = Vec::new();
         for one in blocked.iter().filter(|one| !self.reported.contains(&key(one))) {
@@ -303,6 +305,7 @@ impl Reconciler {
         }
         self.reported = blocked.iter().map(key).collect();
         self.last.plan = Plan { blocked, risk: self.last.plan.risk, ..Plan::default() };
+        self.last.planned = Some(now);
         self.last.converged = false;
     }
 }
@@ -361,7 +364,7 @@ impl Reconciler {
         self.note_dead_managers();
         if let Some(StateError::TooNew { format }) = &seen.state_unreadable {
             self.stand_down(ControllerRole::TooOld);
-            self.wait(Condition::TooOld { format: *format }, out);
+            self.wait(Condition::TooOld { format: *format }, now, out);
             return;
         }
         let leads = seen.leadership == Leadership::Leader;
@@ -379,7 +382,7 @@ impl Reconciler {
             self.quorum_loss.reset(now);
             self.observe_in(self.policy.observe_every_ms, now);
             if let Err(condition) = self.reconcile(&seen, now, out) {
-                self.wait(condition, out);
+                self.wait(condition, now, out);
             }
             return;
         }
@@ -402,8 +405,8 @@ impl Reconciler {
     }
 
     /// Reports a condition of the whole cluster.
-    fn wait(&mut self, reason: Condition, out: &mut Vec<Effect>) {
-        self.report_conditions(vec![BlockedCondition { address: None, reason }], out);
+    fn wait(&mut self, reason: Condition, now: Now, out: &mut Vec<Effect>) {
+        self.report_conditions(vec![BlockedCondition { address: None, reason }], now, out);
     }
 
     /// True if no other controller acted since the machine booted, as in a new cluster or after a restart of kitc.
@@ -515,7 +518,7 @@ impl Reconciler {
         timers.observe(&spec, inventory, swarm, &state.value, now, &self.policy);
         let (specs, me) = (&self.specs, &self.identity);
         let planned = plan(specs, inventory, swarm, &state.value, timers, &self.policy, me, now);
-        self.report_conditions(planned.blocked.clone(), out);
+        self.report_conditions(planned.blocked.clone(), now, out);
         self.commit_and_lease(state, planned, now, out);
     }
 
@@ -616,6 +619,17 @@ impl Reconciler {
 fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
     let mut entries = Vec::new();
     let mut add = |kind: &str, address, message: String| entries.push(report(Level::Info, kind, address, message));
+    // A commit, and a rollback too, puts the revision that it replaces into the history.
+    if before.history.contains(&now.revision)
+        && now.revision != before.revision
+        && !now.history.contains(&before.revision)
+    {
+        let (earlier, lost) = (now.revision.short(), before.revision.short());
+        let text = format!(
+            "the Swarm's state is from before revision {lost}, as after a restore; Kit returns to revision {earlier}"
+        );
+        return vec![report(Level::Warn, "restored", None, text)];
+    }
     if now.revision != before.revision {
         let by = now.commits.get(&now.revision).map_or_else(String::new, |commit| format!("{} committed ", commit.by));
         let text = format!("{by}revision {}, replacing {}", now.revision.short(), before.revision.short());
@@ -677,7 +691,7 @@ impl Reconciler {
         next.lease = if sends { LeaseState::Open } else { LeaseState::Closed };
         if let Err(error) = next.to_bytes() {
             out.push(report(Level::Error, "pending", None, error.to_string()));
-            self.wait(Condition::StateFull { bytes: next.size(), limit: MAX_STATE_BYTES }, out);
+            self.wait(Condition::StateFull { bytes: next.size(), limit: MAX_STATE_BYTES }, now, out);
             return;
         }
         self.lease_guard = LeaseGuard::closed();

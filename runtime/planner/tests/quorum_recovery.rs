@@ -11,7 +11,7 @@ use kit_model::{
     EffectId, Event, Generation, Leadership, LeaseState, MachineState, Now, Observation, Outcome, StateVersion,
     StoreError, Versioned, VolumeState,
 };
-use kit_planner::Reconciler;
+use kit_planner::{Next, Outlook, Reconciler, outlook};
 
 const M2: &str = "managers.m2";
 const M3: &str = "managers.m3";
@@ -134,6 +134,12 @@ impl Recovery {
             self.take(Event::Observed(self.observing, Box::new(seen)), second);
             self.take(Event::Tick, second + 1);
         }
+    }
+
+    /// What `kitc status` says without a leader, if the last plan has this age.
+    fn outlook(&self, age_ms: u64) -> Outlook {
+        let cluster = (&*self.cluster.specs["A"], &self.cluster.inventory);
+        outlook(false, &[(&self.controller.status(), age_ms)], Some(cluster))
     }
 
     fn created(&self) -> Vec<&str> {
@@ -365,4 +371,67 @@ fn loss_of_a_new_manager_restarts_the_minute() {
     assert_eq!(it.created(), Vec::<&str>::new());
     it.observe(159, 15, &no_leader());
     assert_eq!(it.created(), [M2]);
+}
+
+/// An update had stopped Docker on m2 when the host of the leader died.
+#[test]
+fn stopped_manager_starts_when_another_host_does_not_answer() {
+    let mut it = Recovery::begin();
+    for line in ["machine managers.m2 terminated", "volume managers.m2 free", "host managers.m3 power"] {
+        it.cluster.apply(line);
+    }
+    it.observe(1, 23, &no_leader());
+    assert!(it.outlook(0).next.to_string().starts_with("Kit restores the quorum by itself, starting in 4"));
+    assert_eq!(it.outlook(60_000).next, Next::Unknown, "an old plan promises nothing");
+    it.observe(24, 45, &no_leader());
+    assert_eq!(it.created(), [M2], "{:?}", it.controller.blocked());
+    assert_eq!(it.calls.len(), 1, "no power command runs without a leader");
+}
+
+fn assert_needs_recovery(outlook: &Outlook, why: &str) {
+    assert_eq!(outlook.next, Next::NeedsPerson, "{outlook:?}");
+    let [BlockedCondition { reason, .. }] = &outlook.conditions[..] else { panic!("{outlook:?}") };
+    assert!(reason.to_string().starts_with(why), "{reason}");
+    assert_eq!(reason.command(None).as_deref(), Some("kitc recover"));
+}
+
+#[test]
+fn too_few_answering_hosts_need_a_person() {
+    let mut it = Recovery::begin();
+    it.cluster.apply("host managers.m2 power");
+    it.cluster.apply("host managers.m3 power");
+    it.observe(1, 200, &no_leader());
+    assert_eq!(it.calls, []);
+    assert_needs_recovery(&it.outlook(0), "the hosts of 1 of 3 managers answer, and the Swarm needs 2");
+}
+
+#[test]
+fn paused_cluster_without_quorum_needs_a_person() {
+    let mut it = Recovery::begin();
+    it.cluster.state.paused = Some("maintenance".to_owned());
+    it.version += 1;
+    it.observe(1, 2, &Leadership::Follower(Some(M2.into())));
+    it.lose_two();
+    it.observe(3, 200, &no_leader());
+    assert_eq!((it.calls.len(), it.started), (0, 0));
+    assert_needs_recovery(&it.outlook(0), "the cluster is paused");
+}
+
+/// All managers run, but have lost their Swarm state.
+#[test]
+fn election_is_never_promised_and_ends_with_a_command() {
+    let mut it = Recovery::begin();
+    it.observe(1, 290, &no_leader());
+    assert_eq!(it.outlook(0).next, Next::WaitsForElection);
+    it.observe(291, 20, &no_leader());
+    assert_needs_recovery(&it.outlook(0), "the managers have elected no leader for");
+}
+
+#[test]
+fn stopped_managers_need_a_person_whatever_they_reported_last() {
+    let mut it = Recovery::begin();
+    it.lose_two();
+    it.observe(1, 20, &no_leader());
+    it.cluster.apply("machine managers.m1 stopped");
+    assert_needs_recovery(&it.outlook(0), "no manager is running");
 }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use kit_model::{Address, Inventory, Machine, MachineState, Role, Spec};
 use tokio::time::{Instant, sleep};
 
-use super::drift::machine_state;
 use super::follow::targets_of;
 use super::lost::Lost;
 use super::{Operator, Progress, Revision};
@@ -138,7 +137,7 @@ fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, Str
                 [] => Some("no machine yet".to_owned()),
                 [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => return Err(address),
                 [machine] if machine.state != MachineState::Running => {
-                    Some(format!("machine {} {}", machine.id, machine_state(machine.state)))
+                    Some(format!("machine {} {}", machine.id, kit_planner::machine_state(machine.state)))
                 }
                 [machine] => {
                     let wants = spec.members.get(&address).is_some_and(|member| member.volume.is_some());

@@ -103,7 +103,7 @@ impl Operator {
                         waits_for = first_condition(&plan, &inventory).unwrap_or(waits_for);
                     }
                     if !sends {
-                        progress.waiting(done.min(total), total, &waits_for);
+                        progress.waiting(done.min(total), total, &self.translate(&waits_for));
                     }
                     // The next step follows at once. The same one is repeated only after a pause, because listings may lag.
                     if sends && Instant::now() < deadline {
@@ -202,7 +202,7 @@ impl Operator {
     ) -> Option<Outcome> {
         let now = self.backend.clock_now();
         attempts.may_send(&step.address, &step.action, now).ok()?;
-        progress.step(&format!("{}: {} ({})", step.address, step.action.verb(), step.why));
+        progress.step(&self.translate(&format!("{}: {} ({})", step.address, step.action.verb(), step.why)));
         let policy = self.backend.policy();
         let call = self.call(&step.address, step.action.clone());
         let lease_guard = LeaseGuard::operator();
@@ -224,7 +224,7 @@ impl Operator {
         fail_point(Point::OperatorCallAnswered, call.action.verb());
         attempts.answered(&call, &outcome, self.backend.clock_now(), &policy);
         if let Some(failure) = describe_failure(&outcome) {
-            progress.step(&format!("{}: {}: {failure}", step.address, step.action.verb()));
+            progress.step(&self.translate(&format!("{}: {}: {failure}", step.address, step.action.verb())));
         }
         Some(outcome)
     }

@@ -6,8 +6,6 @@ use kit_graph::{Properties, Value};
 use kit_model::{Address, ClusterState, GroupSpec, Inventory, Machine, MachineState, Spec};
 use serde::Serialize;
 
-use super::drift::addresses_of;
-
 /// A planned change of one member, slot or resource.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct PlannedChange {
@@ -103,7 +101,7 @@ pub(super) fn changes(
     for group in spec.groups.values() {
         let before = committed.and_then(|committed| committed.groups.get(&group.name));
         let node_changes = before.map(|before| node_changes(before, group)).unwrap_or_default();
-        for address in &addresses_of(group) {
+        for address in &Vec::from_iter(group.addresses()) {
             let member = spec.members.get(address);
             let has_left = cluster_state
                 .and_then(|cluster_state| cluster_state.services.get(&group.name))

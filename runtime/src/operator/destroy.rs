@@ -144,7 +144,7 @@ impl Operator {
                 Some(blocked) => blocked.reason.to_string(),
                 None => "the termination of its machines".to_owned(),
             };
-            progress.waits_for(&waits);
+            progress.waits_for(&self.translate(&waits));
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,

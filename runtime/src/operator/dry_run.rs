@@ -123,8 +123,12 @@ impl Operator {
         Ok(self.with_checked_machines(planned, &new.spec).await)
     }
 
-    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot join.
+    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot join. Returns it in the provider's words.
     async fn with_checked_machines(&self, mut planned: DryRun, spec: &Spec) -> DryRun {
+        let steps = planned.steps.iter_mut().flat_map(|step| [&mut step.action, &mut step.why]);
+        let changes = planned.changes.iter_mut().map(|change| &mut change.why);
+        let conditions = planned.conditions.iter_mut().map(|condition| &mut condition.message);
+        steps.chain(changes).chain(conditions).for_each(|message| *message = self.translate(message));
         if planned.refused.is_some() {
             return planned;
         }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{Address, ClusterState, Spec, Versioned};
+use kit_planner::{Drift, DriftKind, drift};
 use tokio::time::{Instant, sleep};
 
-use super::drift::{Drift, DriftKind, drift};
 use super::lost::Lost;
 use super::view::ClusterView;
 use super::{Operator, Progress};
@@ -80,7 +80,7 @@ impl Operator {
                         {
                             return Err(why);
                         }
-                        let text = summary(&found);
+                        let text = self.translate(&summary(&found));
                         progress.waiting(total.saturating_sub(missing(spec, &found)), total, &text);
                         if let Some(cluster_state) =
                             view.cluster_state.filter(|cluster_state| cluster_state.value.revision != spec.revision)
@@ -139,7 +139,8 @@ impl Operator {
         {
             let message = format!(
                 "{address}: replacement failed {} times and is on hold; last error: {}",
-                failures.count, failures.last
+                failures.count,
+                self.translate(&failures.last)
             );
             return Some(error(message).with_help(format!("`kitc resume {address}` tries again")));
         }

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Availability, LeaseState, OperationKind, short_duration};
+use kit_model::{Availability, NodeRole, NodeState, OperationKind, short_duration};
+use kit_planner::Next;
 use serde::Serialize;
 
 use super::condition::{ConditionGroup, grouped, list};
-use super::report::{MemberReport, Report};
+use super::report::{MemberReport, NodeReport, Report};
 
 /// Health of a cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -16,7 +17,7 @@ pub enum Health {
     Healthy,
     /// Nodes are created, replaced or removed, because the revision changed.
     Updating,
-    /// Nodes failed. Kit repairs them.
+    /// Nodes failed.
     Degraded,
     /// The Swarm has no leader.
     Down,
@@ -24,7 +25,7 @@ pub enum Health {
     Paused,
     /// Something does not resolve by itself.
     ActionRequired,
-    /// Only the provider is reachable from this machine, not the Swarm.
+    /// The state of some nodes cannot be observed from this machine now.
     Unknown,
     /// The first manager has not initialized the Swarm yet.
     Creating,
@@ -128,23 +129,34 @@ const MAX_ROWS_PER_GROUP: usize = 12;
 impl Report {
     pub(super) fn health_of(&self) -> Health {
         let count = |state| self.members.iter().filter(|member| member.state == state).count();
-        let is_current = |member: &MemberReport| member.state == MemberState::Ready && !member.outdated;
+        let is_changing = |member: &MemberReport| match member.state {
+            MemberState::Ready => member.outdated,
+            // After an election, which is part of each update, the nodes are unknown for some seconds.
+            MemberState::Unknown => member.operation == Some(OperationKind::Update),
+            _ => true,
+        };
         match () {
             () if self.destroyed => Health::Destroyed,
             () if self.destroying => Health::Destroying,
             () if self.uid.is_none() => Health::NotCreated,
-            () if !self.formed => Health::Creating,
+            () if !self.formed && self.listed => Health::Creating,
+            () if !self.formed && self.revision.is_none() => Health::Unknown,
             () if !self.swarm_visible && !self.needs_recovery => Health::Unknown,
             () if self.leader_moves => Health::Updating,
             () if self.unreachable.is_some() => Health::Down,
-            () if self.controller_down.is_some() || self.all_conditions().any(|one| one.action_required) => {
-                Health::ActionRequired
-            }
+            () if self.needs_person() => Health::ActionRequired,
             () if self.paused.is_some() => Health::Paused,
             () if count(MemberState::NotReady) > 0 => Health::Degraded,
-            () if self.members.iter().all(is_current) && self.resources.iter().all(|one| one.ready) => Health::Healthy,
+            () if self.members.iter().any(is_changing) => Health::Updating,
+            () if self.members.is_empty() || count(MemberState::Unknown) > 0 || !self.listed => Health::Unknown,
+            () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
             () => Health::Updating,
         }
+    }
+
+    /// True if a problem does not end without a person.
+    fn needs_person(&self) -> bool {
+        self.controller_down.is_some() || self.all_conditions().any(|condition| condition.action_required)
     }
 
     fn all_conditions(&self) -> impl Iterator<Item = &super::ConditionReport> {
@@ -162,7 +174,10 @@ impl Report {
         let all = self.members.len();
         let ready = count(|member| member.state == MemberState::Ready);
         let detail = match self.health {
-            Health::Healthy => format!("{} ready and up to date", nodes(all)),
+            Health::Healthy if self.unmanaged_nodes.is_empty() => format!("{} ready and up to date", nodes(all)),
+            Health::Healthy => {
+                format!("{} ready and up to date, {} not in the file", nodes(all), self.unmanaged_nodes.len())
+            }
             Health::Updating if self.leader_moves => "another manager becomes the Swarm leader".to_owned(),
             Health::Updating => {
                 let current = count(|member| member.state == MemberState::Ready && !member.outdated);
@@ -174,12 +189,18 @@ impl Report {
             Health::Down => {
                 let managers = || self.members.iter().filter(|member| member.is_manager());
                 let (running, all) = (managers().filter(|member| member.is_running()).count(), managers().count());
-                let why = if self.has_quorum() { "the Swarm has no leader" } else { "quorum lost" };
+                if !self.listed {
+                    return "Down: no manager answers".to_owned();
+                }
+                let why = if running > all / 2 { "the Swarm has no leader" } else { "quorum lost" };
                 format!("{why}, {running} of {all} managers running. Workers keep running their tasks.")
             }
             Health::ActionRequired | Health::Creating => format!("{ready} of {} ready", nodes(all)),
             Health::Paused => self.paused.clone().unwrap_or_default(),
-            Health::Unknown => "the Swarm is not reachable from this machine".to_owned(),
+            Health::Unknown if !self.swarm_visible => "the Swarm is not reachable from this machine".to_owned(),
+            Health::Unknown if !self.listed => "the provider did not list all machines".to_owned(),
+            Health::Unknown if all == 0 => "the committed revision cannot be read".to_owned(),
+            Health::Unknown => format!("{ready} of {} ready; the others have not reported", nodes(all)),
             Health::Destroyed => {
                 let volumes: Vec<&str> = self.volumes.iter().map(String::as_str).collect();
                 format!("volumes {} are kept", list(&volumes, MAX_ROWS_PER_GROUP))
@@ -204,10 +225,11 @@ impl Report {
         let is_up = self.unreachable.is_none() && self.controller_down.is_none();
         // Only the controller on the Swarm leader acts.
         let holder = self.leader.as_ref().or(self.holder.as_ref()).filter(|_| is_up)?;
-        let is_active = self.lease == Some(LeaseState::Open)
-            || self.health == Health::Degraded
-            || self.members.iter().any(|one| one.operation.is_some());
-        let state = if is_active { "active" } else { "idle" };
+        let state = match self.next {
+            Next::Unknown => "state unknown",
+            Next::Nothing | Next::NeedsPerson => "idle",
+            Next::Acts { .. } | Next::Waits | Next::WaitsForElection => "active",
+        };
         Some(format!("Controller {holder}, {state}"))
     }
 
@@ -230,20 +252,11 @@ impl Report {
                     "kitc apply FILE",
                 ));
             }
-            Health::Unknown => {
+            Health::Unknown if !self.swarm_visible => {
                 causes
                     .push(note("only a manager knows the state of the nodes", "kitc status --via ssh://USER@MANAGER"));
             }
-            _ if self.needs_recovery => {
-                let why = match self.members.iter().any(|member| member.is_manager() && member.is_running()) {
-                    true => "too few managers answer, so the cluster cannot recover by itself",
-                    false => "no manager is running, so the cluster cannot recover by itself",
-                };
-                causes.push(problem(why, "kitc recover"));
-            }
-            Health::Down if self.paused.is_some() && !self.has_quorum() => {
-                causes.push(problem("the cluster is paused, so it does not recover by itself", "kitc recover"));
-            }
+            _ if self.needs_recovery => {}
             _ => {
                 let down = self.controller_down.as_ref().map(|why| {
                     let text = format!("controller {why}: changes and repairs are on hold");
@@ -283,8 +296,8 @@ impl Report {
             let text = format!("{}: {state}", resource.address);
             causes.push(ConditionGroup { text, action_required: false, commands: Vec::new() });
         }
-        let next_step = self.next_step().map(|text| ConditionGroup {
-            text: text.to_owned(),
+        let next_step = self.next_step().map(|next| ConditionGroup {
+            text: next.to_string(),
             action_required: false,
             commands: Vec::new(),
         });
@@ -298,30 +311,16 @@ impl Report {
         causes.filter(|cause| !cause.contains("does not have a leader"))
     }
 
-    /// Returns the next automatic step.
-    fn next_step(&self) -> Option<&'static str> {
-        let is_held = self.controller_down.is_some() || self.paused.is_some() || self.needs_recovery;
-        match self.health {
-            _ if is_held => None,
-            Health::Updating => Some("The update continues by itself."),
-            Health::Degraded => Some("Kit repairs these nodes by itself, usually within two minutes."),
-            Health::Down if self.has_quorum() => Some(
-                "The managers elect a new leader, usually within 20s. It then repairs the cluster. If that takes longer than two \
-                     minutes, `kitc events` shows the reason.",
-            ),
-            Health::Down if !self.members.iter().any(|member| member.is_manager() && member.is_running()) => None,
-            Health::Down => Some(
-                "Kit starts or replaces the missing managers by itself, on their volumes, usually within a few minutes. \
-                 Do not initialize the Swarm again.",
-            ),
-            _ => None,
-        }
-    }
-
-    /// True if a majority of the managers' machines run.
-    fn has_quorum(&self) -> bool {
-        let managers = || self.members.iter().filter(|member| member.is_manager());
-        managers().filter(|member| member.is_running()).count() > managers().count() / 2
+    /// Returns what Kit does next, unless the cluster needs nothing, or another line says who must act.
+    fn next_step(&self) -> Option<&Next> {
+        let is_unfinished =
+            matches!(self.health, Health::Updating | Health::Degraded | Health::Down | Health::ActionRequired);
+        let is_said = match self.next {
+            Next::Acts { .. } => false,
+            Next::NeedsPerson => true,
+            _ => self.health == Health::ActionRequired || self.controller_down.is_some(),
+        };
+        (is_unfinished && !is_said).then_some(&self.next)
     }
 
     /// The nodes as rows of a table. Unless `all`, a group with many nodes is one row.
@@ -338,7 +337,7 @@ impl Report {
             true => members.into_iter().map(|member| member.row(self.observed_wall_ms)).collect(),
             false => vec![summary(group, &members)],
         };
-        groups.into_iter().flat_map(rows).collect()
+        groups.into_iter().flat_map(rows).chain(self.unmanaged_nodes.iter().map(NodeReport::unmanaged_row)).collect()
     }
 }
 
@@ -355,7 +354,7 @@ fn summary(group: &str, members: &[&MemberReport]) -> Row {
     let none = || NONE.to_owned();
     Row {
         name: format!("{group} ({})", members.len()),
-        role: members.first().map_or_else(none, |member| member.role().to_owned()),
+        role: members.iter().map(|member| member.role()).max().map_or_else(none, str::to_owned),
         status: counts.join("; "),
         ip: none(),
         type_name: none(),
@@ -369,17 +368,50 @@ fn summary(group: &str, members: &[&MemberReport]) -> Row {
 /// A cell without a value.
 const NONE: &str = "-";
 
+impl NodeReport {
+    const fn role_name(&self) -> &'static str {
+        match self.role {
+            NodeRole::Manager if self.leader => "leader",
+            NodeRole::Manager => "manager",
+            NodeRole::Worker => "worker",
+        }
+    }
+
+    /// Returns the row of a node that belongs to no member.
+    fn unmanaged_row(&self) -> Row {
+        let state = match self.state {
+            NodeState::Ready => MemberState::Ready,
+            NodeState::Unknown => MemberState::Unknown,
+            NodeState::Down | NodeState::Disconnected => MemberState::NotReady,
+        };
+        let none = || NONE.to_owned();
+        Row {
+            name: self.id.clone(),
+            role: self.role_name().to_owned(),
+            status: format!("{}, not in the file", state.name()),
+            ip: self.ip.map_or_else(none, |ip| ip.to_string()),
+            type_name: none(),
+            machine: none(),
+            volume: none(),
+            age: none(),
+            ready: state == MemberState::Ready,
+        }
+    }
+}
+
 impl MemberReport {
     fn is_running(&self) -> bool {
         self.machines.iter().any(|machine| machine.state == kit_model::MachineState::Running)
     }
 
     fn role(&self) -> &'static str {
-        match self.role {
-            kit_model::Role::Manager if self.nodes.iter().any(|node| node.leader) => "leader",
-            kit_model::Role::Manager => "manager",
-            kit_model::Role::Worker => "worker",
-            kit_model::Role::Plain | kit_model::Role::Stateful => NONE,
+        // The role in the Swarm counts, not that in the file.
+        let node = self.nodes.iter().max_by_key(|node| (node.leader, node.state == NodeState::Ready));
+        match (node, self.role) {
+            (Some(node), _) => node.role_name(),
+            (None, kit_model::Role::Manager) => "manager",
+            (None, kit_model::Role::Worker) => "worker",
+            (None, kit_model::Role::Plain | kit_model::Role::Stateful) => NONE,
         }
     }
 
@@ -400,6 +432,13 @@ impl MemberReport {
             status.push_str(", outdated");
         }
         for node in &self.nodes {
+            match (self.role, node.role) {
+                (kit_model::Role::Worker, NodeRole::Manager) => status.push_str(", promoted"),
+                (kit_model::Role::Manager, NodeRole::Worker) if self.state == MemberState::NotReady => {
+                    status.push_str(", demoted");
+                }
+                _ => {}
+            }
             match node.availability {
                 Availability::Active => {}
                 Availability::Pause => status.push_str(", paused"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kit_model::{Action, Address, ClusterUid, Condition, HostProblem, Inventory, Outcome, ProviderError, Spec, Step};
-use kit_planner::{Resume, RetryTracker, majority};
+use kit_planner::{Resume, RetryTracker, host_problem, majority};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::changes::{ChangeKind, PlannedChange};
@@ -19,25 +19,10 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the failed boot of a member's host as a condition.
 pub(super) fn boot_failure(inventory: &Inventory, address: &Address) -> Option<Condition> {
-    match problem_of(inventory, address)? {
+    match inventory.problem_of(address)? {
         HostProblem::BootFailed(why) => Some(Condition::BootFailed { why: why.clone() }),
         HostProblem::Unreachable { .. } | HostProblem::DockerDown => None,
     }
-}
-
-/// Describes the problem of a member's host.
-pub(super) fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> {
-    Some(match problem_of(inventory, address)? {
-        HostProblem::Unreachable { why, .. } => format!("host does not answer ({why})"),
-        HostProblem::DockerDown => "Docker does not answer".to_owned(),
-        HostProblem::BootFailed(_) => boot_failure(inventory, address)?.to_string(),
-    })
-}
-
-fn problem_of<'i>(inventory: &'i Inventory, address: &Address) -> Option<&'i HostProblem> {
-    // Saves a search in clusters with thousands of machines.
-    inventory.problems.first_key_value()?;
-    inventory.machines_of(address).find_map(|machine| inventory.problems.get(&machine.id))
 }
 
 fn refused(error: ProviderError) -> OperatorError {
@@ -92,8 +77,7 @@ impl Operator {
         let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
         let answering = |inventory: &Inventory| -> Vec<&Address> {
             let has_state = |address: &&Address| inventory.volume_of(address).is_some_and(|volume| volume.formed);
-            let is_lost =
-                |address: &&Address| matches!(problem_of(inventory, address), Some(HostProblem::Unreachable { .. }));
+            let is_lost = |address: &&Address| inventory.has_unreachable_host(address);
             managers.iter().filter(|address| has_state(address) && !is_lost(address)).collect()
         };
         let voters = managers.iter().filter(|it| inventory.volume_of(it).is_some_and(|volume| volume.formed)).count();

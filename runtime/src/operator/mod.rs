@@ -12,7 +12,6 @@ mod condition;
 mod destroy;
 mod destroyed;
 mod drain;
-mod drift;
 mod dry_run;
 mod expired;
 mod follow;
@@ -47,7 +46,6 @@ pub use changes::{ChangeKind, PlannedChange};
 pub use condition::{ConditionGroup, ConditionReport};
 pub use destroy::{DestroyPlan, Destroyed};
 pub use destroyed::DestroyOutcome;
-pub(crate) use drift::machine_state;
 pub use dry_run::{ChangedValue, DryRun, PlannedStep, Refusal};
 pub use expired::Recovery;
 pub use health::{Health, MemberState, Row};
@@ -89,6 +87,11 @@ impl Operator {
     #[must_use]
     pub fn new(backend: Arc<dyn ClusterBackend>) -> Self {
         Self { backend }
+    }
+
+    /// Returns a message of the planner in the words of the cluster's provider.
+    pub(crate) fn translate(&self, message: &str) -> String {
+        self.backend.provider().wording().translate(message)
     }
 
     pub(crate) fn time_limit(&self) -> Duration {

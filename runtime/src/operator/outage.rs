@@ -85,7 +85,7 @@ impl Operator {
                     None => format!("the new machine of {member}"),
                 };
             }
-            progress.waits_for(&waits_for);
+            progress.waits_for(&self.translate(&waits_for));
             if Instant::now() >= deadline {
                 let message = format!(
                     "the only manager was not replaced within {} s; waiting for {waits_for}",

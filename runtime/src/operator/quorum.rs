@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kit_model::{Inventory, MachineState, Node, NodeState, SwarmView};
+use kit_model::{Inventory, MachineState, Node, SwarmView};
 use kit_planner::Voters;
 use serde::Serialize;
 
@@ -22,7 +22,7 @@ impl Quorum {
     ///
     /// None just after an election, until the new leader has heard from each manager.
     pub(super) fn of(swarm: &SwarmView, inventory: Option<&Inventory>) -> Option<Self> {
-        let is_unknown = |node: &Node| node.manager.is_some() && node.state == NodeState::Unknown;
+        let is_unknown = |node: &Node| node.manager.is_some() && node.is_unknown();
         let voters = Voters::of(swarm);
         if voters.entries() == 0 || swarm.nodes.iter().any(is_unknown) {
             return None;
@@ -45,7 +45,8 @@ impl fmt::Display for Quorum {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Quorum {}/{}, ", self.healthy, self.voters)?;
         match self.healthy.checked_sub(self.needed) {
-            None => write!(f, "lost: {} needed", self.needed),
+            // The numbers come from a leader, so the quorum is not lost yet.
+            None => write!(f, "at risk: {} needed", self.needed),
             Some(1) => write!(f, "tolerates 1 failure"),
             Some(count) => write!(f, "tolerates {count} failures"),
         }
@@ -63,6 +64,9 @@ pub struct QuorumForecast {
     pub after: u32,
     /// The majority of the voting managers.
     pub needed: u32,
+    /// True just after an election, until the new leader has heard from each manager. `now` and `during` are then too low.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unknown: bool,
 }
 
 impl QuorumForecast {
@@ -77,15 +81,22 @@ impl QuorumForecast {
             (true, 0 | 1) => 0,
             (true, _) => now.saturating_sub(1).max(needed).min(now),
         };
-        Self { now, during, after, needed }
+        let unknown = swarm.nodes.iter().any(|node| node.manager.is_some() && node.is_unknown());
+        Self { now, during, after, needed, unknown }
     }
 }
 
 impl fmt::Display for QuorumForecast {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { now, during, after, needed } = self;
+        let Self { now, during, after, needed, unknown } = self;
+        if *unknown {
+            return write!(
+                f,
+                "Quorum: unknown (the new Swarm leader has not heard from all managers yet, {after} after)"
+            );
+        }
         let verdict = match () {
-            () if now < needed => "lost already",
+            () if now < needed => "at risk already",
             () if during < needed => "lost during the update",
             () => "safe",
         };

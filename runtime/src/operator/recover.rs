@@ -170,7 +170,7 @@ impl Operator {
                 }
                 Err(error) => waits_for = error.in_one_line(),
             }
-            progress.waits_for(&waits_for);
+            progress.waits_for(&self.translate(&waits_for));
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,

@@ -1,20 +1,20 @@
 //! State of a cluster, collected for `kitc status`, the web page and the metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
 use std::time::Duration;
 
 use kit_model::{
     Address, Availability, BlockedCondition, ClusterState, Condition, HostProblem, Inventory, LeaseState, LoadBalancer,
-    MachineState, Node, NodeState, OperationKind, Reachability, RevisionId, Role, Spec, VolumeState,
+    MachineState, Node, NodeId, NodeRole, NodeState, OperationKind, Reachability, RevisionId, Role, Spec, VolumeState,
 };
-use kit_planner::ControllerRole;
+use kit_planner::{ControllerRole, Drift, DriftKind, Next, Outlook, drift, outlook};
 use serde::{Serialize, Serializer};
 
 use super::Operator;
 use super::autoscale::AutoscaleReport;
 use super::condition::ConditionReport;
 use super::destroyed::kept_volumes;
-use super::drift::{Drift, DriftKind, addresses_of, drift};
 use super::health::{Health, MemberState};
 use super::quorum::Quorum;
 use super::view::ClusterView;
@@ -30,10 +30,14 @@ pub struct Report {
     pub health: Health,
     /// True if everything is ready and up to date, and no operation is open.
     pub converged: bool,
+    /// What Kit does next by itself, from the controller's plan.
+    pub next: Next,
     /// Random ID of the cluster. None before its first `apply`.
     pub uid: Option<String>,
     /// True once the Swarm was initialized.
     pub formed: bool,
+    /// True if the provider listed all machines and volumes.
+    pub listed: bool,
     /// The Swarm leader.
     pub leader: Option<Address>,
     /// Voting managers. None while the Swarm has no leader.
@@ -56,7 +60,7 @@ pub struct Report {
     pub controllers_elsewhere: bool,
     /// The manager whose machine alone has the conditions of pending members.
     pub conditions_on: Option<Address>,
-    /// True if no manager's machine is left. Only `kitc recover` helps then.
+    /// True if only `kitc recover` gives the Swarm a leader again.
     pub needs_recovery: bool,
     /// The committed revision.
     pub revision: Option<RevisionId>,
@@ -81,6 +85,8 @@ pub struct Report {
     pub conditions: Vec<ConditionReport>,
     /// Members and slots, group by group.
     pub members: Vec<MemberReport>,
+    /// Nodes of the Swarm that belong to no member or slot.
+    pub unmanaged_nodes: Vec<NodeReport>,
     /// Declared resources.
     pub resources: Vec<ResourceReport>,
     /// Groups with a range as their count.
@@ -115,7 +121,7 @@ pub struct MemberReport {
     pub state: MemberState,
     /// True if its machine was created from an earlier revision.
     pub outdated: bool,
-    /// Its IP address.
+    /// The IP address of its machine. Without a machine, that of the file.
     pub ip: Option<String>,
     /// Its machines. More than one is an error that Kit resolves.
     pub machines: Vec<MachineReport>,
@@ -179,6 +185,10 @@ pub struct VolumeReport {
 pub struct NodeReport {
     /// The Swarm's ID.
     pub id: String,
+    /// Its role in the Swarm. It is a manager from its promotion until it has lost its vote.
+    pub role: NodeRole,
+    /// The address from which it connects to the managers. None for the leader.
+    pub ip: Option<IpAddr>,
     /// True if it answers, as the Swarm reports.
     pub state: NodeState,
     /// True if it accepts tasks.
@@ -230,7 +240,22 @@ impl Operator {
         let cluster_state = view.cluster_state.as_ref().or(last_seen).map(|cluster_state| &cluster_state.value);
         let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
         let spec = view.committed().map(AsRef::as_ref).or(cached).or(spec);
-        let mut conditions = conditions_of(view);
+        // A cluster whose manager answers exists.
+        let destroyed = view.via.is_err()
+            && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
+        let outlook = outlook_of(view, spec.filter(|_| !destroyed));
+        let mut conditions = Conditions::new();
+        let unmanaged_nodes = || view.swarm.iter().flat_map(|swarm| &swarm.nodes).filter(|node| node.address.is_none());
+        for blocked in &outlook.conditions {
+            conditions.entry(blocked.address.clone()).or_default().push(ConditionReport::from(blocked));
+        }
+        for node in unmanaged_nodes() {
+            let reason = Condition::UnmanagedNode { node: node.id.clone(), ip: node.ip };
+            conditions
+                .entry(None)
+                .or_default()
+                .push(ConditionReport::from(&BlockedCondition { address: None, reason }));
+        }
         if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
             add_ip_conflicts(&mut conditions, spec, inventory);
         }
@@ -247,23 +272,21 @@ impl Operator {
         let input = ReportInput::of(view, cluster_state, &conditions, differences.as_ref());
         let mut members: Vec<MemberReport> = Vec::new();
         for group in spec.iter().flat_map(|spec| spec.groups.values()) {
-            members.extend(addresses_of(group).into_iter().map(|address| {
-                let ip = spec.and_then(|spec| spec.members.get(&address)?.ip).map(|ip| ip.to_string());
+            members.extend(group.addresses().map(|address| {
+                let ip = spec.and_then(|spec| spec.members.get(&address)?.ip);
                 input.member(address, ip, Some(group.role))
             }));
         }
         let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
         let surplus: Vec<Address> = input.addresses().filter(|address| !is_wanted(address)).cloned().collect();
         members.extend(surplus.into_iter().map(|address| input.member(address, None, None)));
-        // A cluster whose manager answers exists.
-        let destroyed = view.via.is_err()
-            && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
         let mut report = Report {
             cluster: self.backend.cluster().to_owned(),
             health: Health::Unknown,
             converged,
             uid: view.cluster_claim.as_ref().map(|cluster_claim| cluster_claim.uid.to_string()),
             formed: view.inventory.as_ref().is_ok_and(kit_planner::is_formed),
+            listed: view.inventory.as_ref().is_ok_and(|inventory| inventory.complete),
             leader: view.leader.clone(),
             quorum: view.swarm.as_ref().ok().and_then(|swarm| Quorum::of(swarm, view.inventory.as_ref().ok())),
             via: view.via.clone().ok(),
@@ -276,7 +299,8 @@ impl Operator {
                 && self.state_changed_within(LEADER_MOVES_WITHIN)
                 && spec.zip(view.inventory.as_ref().ok()).is_some_and(|(spec, inventory)| is_rolling(spec, inventory)),
             conditions_on: conditions_on(view, &members),
-            needs_recovery: !destroyed && spec.is_some_and(|spec| needs_recovery(view, spec)),
+            needs_recovery: outlook.needs_recovery(),
+            next: outlook.next,
             revision: cluster_state.map(|cluster_state| cluster_state.revision.clone()),
             commit: cluster_state.and_then(|cluster_state| cluster_state.commits.get(&cluster_state.revision)).cloned(),
             epoch: cluster_state.map(|cluster_state| cluster_state.epoch.0),
@@ -295,6 +319,7 @@ impl Operator {
                 .collect(),
             conditions: conditions_of_no_member(conditions, &members, converged),
             members,
+            unmanaged_nodes: unmanaged_nodes().map(node_report).collect(),
             resources: resources_of(view, spec),
             autoscaling: view.autoscaling(),
             load_balancers: view.inventory.as_ref().map(|seen| seen.load_balancers.clone()).unwrap_or_default(),
@@ -308,6 +333,11 @@ impl Operator {
             controllers: controllers_of(view),
             observed_wall_ms: view.at.wall_ms,
         };
+        for member in &mut report.members {
+            let messages = member.conditions.iter_mut().map(|condition| &mut condition.message);
+            messages.chain(&mut member.drift).for_each(|message| *message = self.translate(message));
+        }
+        report.conditions.iter_mut().for_each(|condition| condition.message = self.translate(&condition.message));
         report.health = report.health_of();
         report
     }
@@ -315,18 +345,15 @@ impl Operator {
 
 type Conditions = BTreeMap<Option<Address>, Vec<ConditionReport>>;
 
-/// Conditions as the leader's controller reports them. Without a leader: as the controller that reported last does.
-fn conditions_of(view: &ClusterView) -> Conditions {
-    let reporter = view
-        .leader
-        .as_ref()
-        .and_then(|member| view.controllers.get(member))
-        .or_else(|| view.controllers.values().max_by_key(|controller| controller.wall_ms));
-    let mut conditions = Conditions::new();
-    for blocked in reporter.iter().flat_map(|controller| &controller.status.blocked) {
-        conditions.entry(blocked.address.clone()).or_default().push(ConditionReport::from(blocked));
-    }
-    conditions
+/// Returns what the planner says about the controllers that run. With a known leader, only its controller counts.
+fn outlook_of(view: &ClusterView, spec: Option<&Spec>) -> Outlook {
+    let is_asked = |shown: &&PublishedStatus| view.leader.as_ref().is_none_or(|leader| *leader == shown.controller);
+    let reports = view.controllers.values().filter(is_asked).filter(|shown| is_up(view, shown)).map(|shown| {
+        // Earlier versions do not report the time of their plan.
+        let planned_ms = shown.status.planned_wall_ms.unwrap_or(shown.wall_ms);
+        (&shown.status, view.at.wall_ms.saturating_sub(planned_ms))
+    });
+    outlook(view.via.is_ok(), &Vec::from_iter(reports), spec.zip(view.inventory.as_ref().ok()))
 }
 
 /// Adds a condition for each member whose IP address is in use by something else. The provider's list shows that without a controller.
@@ -341,15 +368,15 @@ fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Invent
     }
 }
 
-/// Adds failed boots of hosts, and hosts that do not answer this machine, unless the leader reports them.
+/// Adds failed boots of hosts, and hosts that do not answer this machine, unless a controller reports them.
 fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_leader: bool) {
     for machine in &inventory.machines {
         let address = Some(machine.ownership.address.clone());
         let reason = match inventory.problems.get(&machine.id) {
             Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why: why.clone() },
-            Some(HostProblem::Unreachable { why, .. }) if !has_leader || !conditions.contains_key(&address) => {
+            Some(HostProblem::Unreachable { why, .. }) => {
                 let because = if has_leader {
-                    "the Swarm leader has not reported that"
+                    "Kit has no restart planned for it"
                 } else {
                     "Kit restarts no host without a Swarm leader"
                 };
@@ -357,11 +384,18 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
             }
             _ => continue,
         };
-        // The leader decides if a person is needed.
+        // The controller decides if a person is needed.
         let report = ConditionReport::from(&BlockedCondition { address: address.clone(), reason });
-        conditions.insert(address, vec![ConditionReport { action_required: false, ..report }]);
+        let reported = conditions.entry(address).or_default();
+        let is_about_host = |condition: &ConditionReport| HOST_DOES_NOT_ANSWER.contains(&condition.code);
+        if !reported.iter().any(is_about_host) {
+            reported.insert(0, ConditionReport { action_required: false, ..report });
+        }
     }
 }
+
+/// Codes of the conditions of a host that does not answer.
+const HOST_DOES_NOT_ANSWER: [&str; 2] = ["KIT7063", "KIT7064"];
 
 /// Conditions that belong to no member. In a converged cluster those of groups and resources are outdated, except the error of a hook.
 fn conditions_of_no_member(conditions: Conditions, members: &[MemberReport], converged: bool) -> Vec<ConditionReport> {
@@ -451,18 +485,6 @@ fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address
     members.iter().any(|member| member.state != MemberState::Ready).then(|| leader.clone())
 }
 
-/// True if no manager's machine is left of a cluster that was formed, or too few of their hosts answer for a quorum. An incomplete list proves no absence.
-fn needs_recovery(view: &ClusterView, spec: &Spec) -> bool {
-    let Ok(inventory) = &view.inventory else { return false };
-    let Some(leaders) = spec.manager_group() else { return false };
-    let is_lost = |address: &&Address| inventory.machines_of(address).any(|it| inventory.is_unreachable(&it.id));
-    if view.via.is_err() && leaders.members.iter().filter(is_lost).count() * 2 >= leaders.members.len() {
-        return true;
-    }
-    let mut machines = leaders.members.iter().flat_map(|address| inventory.machines_of(address));
-    inventory.complete && kit_planner::is_formed(inventory) && machines.all(|machine| machine.state.is_terminal())
-}
-
 /// True if a controller reported its state recently. On this machine its process must run, too.
 fn is_up(view: &ClusterView, shown: &PublishedStatus) -> bool {
     (view.seen_elsewhere.contains(&shown.controller) || runs(shown)) && is_recent(shown, view.at.wall_ms)
@@ -535,7 +557,7 @@ struct ReportInput<'a> {
     machines: BTreeMap<&'a Address, Vec<MachineReport>>,
     /// Addresses whose terminated machine is still listed.
     terminated: BTreeSet<&'a Address>,
-    ips: BTreeMap<&'a Address, String>,
+    ips: BTreeMap<&'a Address, IpAddr>,
     volumes: BTreeMap<&'a Address, VolumeReport>,
     nodes: BTreeMap<&'a Address, Vec<NodeReport>>,
     cluster_state: Option<&'a ClusterState>,
@@ -578,7 +600,7 @@ impl<'a> ReportInput<'a> {
                 };
                 input.machines.entry(address).or_default().push(report);
                 if let Some(ip) = machine.ip {
-                    input.ips.insert(address, ip.to_string());
+                    input.ips.insert(address, ip);
                 }
             }
             for volume in &inventory.volumes {
@@ -604,8 +626,8 @@ impl<'a> ReportInput<'a> {
         all.into_iter()
     }
 
-    /// `role` is none for a member that the revision no longer contains.
-    fn member(&self, address: Address, ip: Option<String>, role: Option<Role>) -> MemberReport {
+    /// `ip` is the address in the file. `role` is none for a member that the revision no longer contains.
+    fn member(&self, address: Address, ip: Option<IpAddr>, role: Option<Role>) -> MemberReport {
         let operation =
             self.cluster_state.and_then(|cluster_state| cluster_state.intent(&address)).map(|intent| intent.kind);
         let drift = self.differences.and_then(|differences| differences.get(&address));
@@ -631,25 +653,40 @@ impl<'a> ReportInput<'a> {
             says_more || condition.action_required && (state != MemberState::Ready || drift.is_some())
         };
         let conditions = self.conditions.get(&Some(address.clone())).into_iter().flatten().filter(is_current).cloned();
+        let mut conditions: Vec<ConditionReport> = conditions.collect();
+        for reason in self.deviations(&address, ip, role) {
+            if !conditions.iter().any(|condition| condition.code == reason.code()) {
+                conditions.push(ConditionReport::from(&BlockedCondition { address: Some(address.clone()), reason }));
+            }
+        }
         MemberReport {
             group: address.group().to_owned(),
             role: role.unwrap_or(Role::Plain),
             state,
             outdated: drift.is_some_and(|drift| drift.kind == DriftKind::Outdated),
-            ip: ip.or_else(|| self.ips.get(&address).cloned()),
+            ip: self.ips.get(&address).copied().or(ip).map(|ip| ip.to_string()),
             machines: self.machines.get(&address).cloned().unwrap_or_default(),
             volume: self.volumes.get(&address).cloned(),
             data_volume: self.volumes.get(&address.data_volume()).cloned(),
             nodes: self.nodes.get(&address).cloned().unwrap_or_default(),
             drift: drift.map(|drift| drift.why.clone()),
             operation,
-            conditions: conditions.collect(),
+            conditions,
             failures: self
                 .cluster_state
                 .and_then(|cluster_state| cluster_state.failures.get(&address))
                 .map_or(0, |failures| failures.count),
             address,
         }
+    }
+
+    /// Returns where a member differs from the file in ways that Kit does not correct: a promoted worker, and a wrong IP address.
+    fn deviations(&self, address: &Address, ip: Option<IpAddr>, role: Option<Role>) -> Vec<Condition> {
+        let nodes = self.nodes.get(address).into_iter().flatten();
+        let promoted = nodes.filter(|node| role == Some(Role::Worker) && node.role == NodeRole::Manager);
+        let promoted = promoted.map(|node| Condition::PromotedByHand { node: NodeId::from(node.id.as_str()) });
+        let wrong_ip = self.ips.get(address).copied().zip(ip).filter(|(actual, wanted)| actual != wanted);
+        promoted.chain(wrong_ip.map(|(actual, wanted)| Condition::WrongIp { actual, wanted })).collect()
     }
 
     /// True if the member was ready before, as far as its remains show.
@@ -665,6 +702,8 @@ impl<'a> ReportInput<'a> {
 fn node_report(node: &Node) -> NodeReport {
     NodeReport {
         id: node.id.to_string(),
+        role: if node.manager.is_some() { NodeRole::Manager } else { node.role },
+        ip: node.ip,
         state: node.state,
         availability: node.availability,
         reachability: node.manager.map(|status| status.reachability),

@@ -9,9 +9,9 @@ use async_trait::async_trait;
 use futures_util::future::join_all;
 use kit_graph::{Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, Attachment, Call, CallError, ClusterClaim, ClusterUid, ContentHash, Details,
-    ErrorClass, Generation, HostProblem, Inventory, Machine, MachineId, MachineRequest, MachineState, NewHost, Outcome,
-    OwnershipTags, Provider, ProviderError, Spec, StepLog, Token, Volume, VolumeId, VolumeState,
+    Action, Address, Admission, Attachment, Call, CallError, ClusterClaim, ClusterUid, ContentHash, ErrorClass,
+    Generation, HostProblem, Inventory, Machine, MachineId, MachineRequest, MachineState, NewHost, Outcome,
+    OwnershipTags, Provider, ProviderError, Spec, StepLog, Token, Volume, VolumeId, VolumeState, Wording,
 };
 use serde::{Deserialize, Serialize};
 
@@ -385,14 +385,16 @@ fn add_report(inventory: &mut Inventory, uid: &ClusterUid, (ip, host): (IpAddr, 
     let id = machine.id(ip);
     let problem = report.problem.clone().filter(|problem| !matches!(problem, HostProblem::Unreachable { .. }));
     inventory.problems.extend(problem.map(|problem| (id.clone(), problem)));
-    let details = Details { created_wall_ms: Some(machine.created_wall_ms), ..Details::default() };
-    inventory.details.insert(id.to_string(), details);
     let ownership = tags(uid, host, machine.generation, &machine.token, machine.content.clone());
     inventory.machines.push(Machine { id, ownership, state, ip: Some(ip) });
 }
 
 #[async_trait]
 impl Provider for SshProvider {
+    fn wording(&self) -> Wording {
+        Wording::Hosts
+    }
+
     async fn cluster_claim(&self, _cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
         if let Some(list) = self.known_list() {
             return Ok(Some(ClusterClaim { uid: list.uid }));

@@ -75,6 +75,19 @@ impl<'s> Planner<'s> {
         result.err().unwrap_or_else(|| Condition::Demoting { node: node.id.clone() })
     }
 
+    /// Returns the milliseconds until the repair of a member starts, if nothing but time is in its way. `grace_left_ms` is the rest of its
+    /// grace period. The status shows the result as a promise.
+    pub(super) fn time_to_repair(&mut self, it: &MemberContext<'s>, grace_left_ms: u64) -> StepResult<u64> {
+        let input = self.input;
+        self.check_failures(&it.address)?;
+        self.check_mass_failure(it)?;
+        // For the leader's own machine, and for a promoted worker, the check would already take a step.
+        if it.address != *input.me && matches!(it.group.role, Role::Manager | Role::Stateful) {
+            self.may_stop(it)?;
+        }
+        Ok(grace_left_ms.max(input.reconcile_state.election_left(input.now, input.policy)))
+    }
+
     /// Checks that a manager may be repaired, which may stop it.
     ///
     /// Of several open operations, the one with the first [`Self::priority`] continues. An operation that has not stopped anything yet
@@ -269,9 +282,13 @@ impl<'s> Planner<'s> {
         Err(Condition::OperatorTerminates { machine })
     }
 
-    /// Checks that not too many members of the group are down at once, which machines alone rarely cause.
+    /// Checks that not too many members of the group are down at once, which machines alone rarely cause. An operator's order or
+    /// approval for this member ends the doubt.
     pub(super) fn check_mass_failure(&self, it: &MemberContext<'s>) -> StepResult {
         let input = self.input;
+        if input.state.approvals.iter().any(|approval| approval.asks_for_repair_of(&it.address)) {
+            return Ok(());
+        }
         let is_expected = |address: &Address| {
             let failures = input.state.failures.get(address).map_or(0, |failures| failures.count);
             let intent = input.state.intent(address).map(|intent| intent.kind);

@@ -53,8 +53,11 @@ impl<'s> Planner<'s> {
         if let Err(Condition::PausedAfterFailures { failures, last }) = self.check_failures(address) {
             return Err(stays(&format!("{failures} restarts failed ({last}): repair it, or replace it in the file")));
         }
+        if let Some(node) = it.observed.nodes.first().filter(|_| !it.observed.has_only_down_nodes()) {
+            return Err(Condition::NodeStillReady { node: node.id.clone() });
+        }
         if down_ms < it.group.grace_ms {
-            return Err(waits(false, it.group.grace_ms - down_ms));
+            return Err(waits(false, self.time_to_repair(it, it.group.grace_ms - down_ms)?));
         }
         if input.state.operations.contains_key(address) {
             // The end of the former operation is committed first, so that its reboot does not count for the next one.

@@ -14,7 +14,7 @@ impl<'s> Planner<'s> {
         let address = &it.address;
         let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
         if has_reported && down_ms < it.group.grace_ms {
-            let grace_left_ms = it.group.grace_ms - down_ms;
+            let grace_left_ms = self.time_to_repair(it, it.group.grace_ms - down_ms)?;
             return Err(match it.observed.service_on(machine).and_then(|service| service.failure.clone()) {
                 Some(why) => Condition::ServiceDown { why, grace_left_ms: Some(grace_left_ms) },
                 None => Condition::NodeDown { grace_left_ms },

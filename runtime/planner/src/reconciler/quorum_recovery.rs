@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, Authority, BlockedCondition, ClusterState, Condition, Effect, Epoch, Inventory,
-    Leadership, Level, Machine, Now, Observation, Operation, OperationKind, Policy, Role, Spec, Step, SwarmView, Token,
+    Leadership, Level, Machine, MachineState, Now, Observation, Operation, OperationKind, Policy, Role, Spec, Step,
+    SwarmView, Token, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
@@ -24,6 +25,9 @@ const UNCERTAIN_TURNS: usize = 2;
 /// Interval of listings without a leader. A recovery needs two, a minute apart.
 const LISTING_EVERY_MS: u64 = 5_000;
 
+/// Time in milliseconds in which running managers boot and elect a leader. After it, a person must look.
+const ELECTION_TIMEOUT_MS: u64 = 300_000;
+
 /// Detects the loss of the quorum. Times are milliseconds of the boot clock.
 #[derive(Debug, Clone, Default)]
 pub(super) struct QuorumLoss {
@@ -31,6 +35,8 @@ pub(super) struct QuorumLoss {
     no_leader_ms: Option<u64>,
     /// Start of the time without any leader.
     leaderless_ms: Option<u64>,
+    /// Start of the time in which only an election is missing.
+    electing_ms: Option<u64>,
     /// Start of the time with a leader.
     followed_ms: Option<u64>,
     /// Start of the last listing without a leader.
@@ -59,6 +65,7 @@ impl QuorumLoss {
     fn note_leader(&mut self, policy: &Policy, now: Now) {
         self.short_ms = None;
         self.leaderless_ms = None;
+        self.electing_ms = None;
         let since = *self.followed_ms.get_or_insert(now.boot_ms);
         let first_led_ms = Some(*self.first_led_ms.get_or_insert(now.boot_ms));
         if now.since(since) >= policy.takeover_ms {
@@ -105,7 +112,7 @@ impl Reconciler {
             Leadership::Leader | Leadership::Follower(_) => {
                 self.quorum_loss.note_leader(&self.policy, now);
                 self.end_recovery();
-                self.report_conditions(Vec::new(), out);
+                self.report_conditions(Vec::new(), now, out);
                 return;
             }
         };
@@ -116,11 +123,19 @@ impl Reconciler {
         if seen.inventory.is_none() && !self.reported.is_empty() {
             return;
         }
-        if let Err(condition) = self.recover(seen, why, now, out) {
+        let electing_ms = self.quorum_loss.electing_ms.take();
+        if let Err(mut condition) = self.recover(seen, why, now, out) {
+            if matches!(condition, Condition::NoQuorum { .. }) {
+                let waited_ms = now.since(*self.quorum_loss.electing_ms.insert(electing_ms.unwrap_or(now.boot_ms)));
+                if waited_ms >= ELECTION_TIMEOUT_MS {
+                    let why = format!("the managers have elected no leader for {} ({why})", short_duration(waited_ms));
+                    condition = Condition::NeedsRecovery { why };
+                }
+            }
             if !matches!(condition, Condition::PartialListing | Condition::ListingFailed { .. }) {
                 self.end_recovery();
             }
-            self.report_conditions(vec![BlockedCondition { address: None, reason: condition }], out);
+            self.wait(condition, now, out);
         }
     }
 
@@ -130,9 +145,6 @@ impl Reconciler {
         let state = self.last_state.as_ref().ok_or_else(no_quorum)?.state.value.clone();
         if state.destroying {
             return Err(Condition::Destroying);
-        }
-        if let Some(why) = &state.paused {
-            return Err(Condition::Paused { why: why.clone() });
         }
         let Some(spec) = self.specs.get(&state.revision).cloned() else {
             return Err(Condition::RevisionUnreadable { why: state.revision.to_string() });
@@ -150,11 +162,25 @@ impl Reconciler {
         let turn = [true, false]
             .into_iter()
             .find_map(|leavers_vote| self.recovery_turn(&state, &spec, &inventory, leavers_vote));
-        let Some((mut turn, is_uncertain)) = turn else {
+        let Some(Shortage { mut turn, is_uncertain, obstacle }) = turn else {
             self.quorum_loss.short_ms = None;
-            self.start_engine(now, out);
+            if state.paused.is_none() {
+                self.start_engine(now, out);
+            }
             return Err(no_quorum());
         };
+        if state.paused.is_some() {
+            self.quorum_loss.short_ms = None;
+            return Err(Condition::NeedsRecovery { why: "the cluster is paused".to_owned() });
+        }
+        if managers.iter().any(|address| inventory.has_unreachable_host(address)) {
+            // A host that does not answer may run, and wait for the vote of this manager.
+            self.start_engine(now, out);
+        }
+        if let Some(why) = obstacle {
+            self.quorum_loss.short_ms = None;
+            return Err(Condition::NeedsRecovery { why });
+        }
         if is_uncertain {
             turn += UNCERTAIN_TURNS;
         }
@@ -175,6 +201,7 @@ impl Reconciler {
             short_ms.max(self.quorum_loss.no_leader_ms.unwrap_or(0)).saturating_add(self.policy.recovery_after_ms);
         let turn_ms = proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64));
         if inventory.at.boot_ms < turn_ms {
+            check_any_ip_is_free(&spec, managers, &inventory)?;
             return Err(Condition::RecoveryPending {
                 left_ms: turn_ms.saturating_sub(now.boot_ms),
                 why: why.to_owned(),
@@ -189,7 +216,7 @@ impl Reconciler {
         let swarm = SwarmView::default();
         let observed = ObservedState::new(&spec, &inventory, &swarm);
         for address in managers {
-            if self.has_left(&state, address) {
+            if self.has_left(&state, address) || inventory.has_unreachable_host(address) {
                 continue;
             }
             match self.recovery_step(&state, &spec, &observed, &inventory, address, now) {
@@ -198,7 +225,7 @@ impl Reconciler {
                 Err(reason) => blocked.push(BlockedCondition { address: Some(address.clone()), reason }),
             }
         }
-        self.report_conditions(blocked, out);
+        self.report_conditions(blocked, now, out);
         if steps.is_empty() {
             self.lease_guard = LeaseGuard::closed();
             return Ok(());
@@ -330,19 +357,24 @@ impl Reconciler {
     }
 
     /// Returns this controller's turn if fewer managers run than a majority of the voters. Voters are the members with a formed volume,
-    /// and this one, which read the cluster state in the Swarm. Also returns true if the other managers would be enough for a majority.
+    /// and this one, which read the cluster state in the Swarm.
+    ///
+    /// A host that does not answer does not count as running: no provider will ever report its state. That is safe, because a recovery
+    /// only starts Docker on hosts that answer, and each host accepts one machine at a time.
     fn recovery_turn(
         &self,
         state: &ClusterState,
         spec: &Spec,
         inventory: &Inventory,
         leavers_vote: bool,
-    ) -> Option<(usize, bool)> {
+    ) -> Option<Shortage> {
         let group = spec.manager_group()?;
         let me = &self.identity.member;
         let swarm = SwarmView::default();
         let observed = ObservedState::new(spec, inventory, &swarm);
-        let may_run = |address: &Address| observed.member(address).assess(Role::Plain, true).may_run();
+        let may_run = |address: &Address| {
+            observed.member(address).assess(Role::Plain, true).may_run() && !inventory.has_unreachable_host(address)
+        };
         let votes = |address: &Address| {
             let is_formed = inventory.volume_of(address).is_some_and(|volume| volume.formed);
             // A member that joins as a new node has no vote before its machine runs.
@@ -360,7 +392,36 @@ impl Reconciler {
         }
         // If one of the others votes, no recovery is needed.
         let others = others.iter().filter(|address| may_run(address)).count();
-        Some((running.iter().position(|address| **address == me)?, running.len() + others >= needed))
+        let answering = voters.iter().filter(|address| !inventory.has_unreachable_host(address)).count();
+        let obstacle = (answering < needed).then(|| {
+            format!("the hosts of {answering} of {} managers answer, and the Swarm needs {needed}", voters.len())
+        });
+        let turn = running.iter().position(|address| **address == me)?;
+        Some(Shortage { turn, is_uncertain: running.len() + others >= needed, obstacle })
+    }
+}
+
+/// Too few running voters, as one controller sees them.
+struct Shortage {
+    /// Number of controllers that recover before this one.
+    turn: usize,
+    /// True if managers that join or leave would be enough for a majority.
+    is_uncertain: bool,
+    /// Why no recovery by a controller can reach a majority.
+    obstacle: Option<String>,
+}
+
+/// Checks that a recovery will have a step: not every manager that must return has lost its IP address to an unmanaged resource.
+fn check_any_ip_is_free(spec: &Spec, managers: &[Address], inventory: &Inventory) -> Result<(), Condition> {
+    let runs = |address: &Address| inventory.machines_of(address).any(|it| it.state == MachineState::Running);
+    let holder = |address: &Address| {
+        let ip = spec.members.get(address)?.ip?;
+        inventory.unmanaged.iter().find(|unmanaged| unmanaged.ip == ip)
+    };
+    let holders: Option<Vec<_>> = managers.iter().filter(|address| !runs(address)).map(holder).collect();
+    match holders.unwrap_or_default().first() {
+        Some(holder) => Err(Condition::IpHeldByUnmanaged { what: holder.what.clone() }),
+        None => Ok(()),
     }
 }
 

@@ -57,6 +57,9 @@ pub struct Status {
     /// Reports of the machines of stateful services.
     #[serde(default)]
     pub services: BTreeMap<Address, ServiceReport>,
+    /// Time of the last plan, in milliseconds since 1970. Its conditions count from then.
+    #[serde(default)]
+    pub planned_wall_ms: Option<u64>,
     /// Voters at the last plan.
     pub risk: Risk,
     /// True if everything matches the revision and no operation is open.
@@ -115,6 +118,7 @@ impl Reconciler {
             members: BTreeMap::new(),
             groups: BTreeMap::new(),
             services: self.last.swarm.as_ref().map(|swarm| swarm.services.clone()).unwrap_or_default(),
+            planned_wall_ms: self.last.planned.map(|planned| planned.wall_ms),
             risk: plan.risk,
             converged: self.last.converged,
         };

@@ -1,29 +1,28 @@
-//! Differences between a cluster and its revision, as an operator's process sees them.
+//! Differences between a cluster and its revision, from one observation. A cluster without any is healthy and up to date.
 
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, ClusterState, Inventory, Machine, MachineState, Node, NodeState, Reachability, Role, ServiceReport, Spec,
-    SwarmView, Volume,
+    Address, ClusterState, Condition, HostProblem, Inventory, Machine, MachineState, Node, NodeState, Reachability,
+    Role, ServiceReport, Spec, SwarmView, Volume,
 };
-use kit_planner::has_labels_of;
 
-use super::hosts::host_problem;
+use crate::plan::has_labels_of;
 
 /// One difference between the cluster and its revision.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Drift {
+pub struct Drift {
     /// The member, slot or resource; none for the whole cluster.
-    pub(super) address: Option<Address>,
+    pub address: Option<Address>,
     /// Severity.
-    pub(super) kind: DriftKind,
+    pub kind: DriftKind,
     /// The difference, for an operator: `machine i-1 is stopped`.
-    pub(super) why: String,
+    pub why: String,
 }
 
 /// Severity of a difference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum DriftKind {
+pub enum DriftKind {
     /// It is missing, not ready, or no longer in the revision.
     NotReady,
     /// It is ready, but its machine was created from an earlier revision.
@@ -38,7 +37,7 @@ pub(super) enum DriftKind {
 ///
 /// `swarm` is none while the Swarm has no leader: the state of its nodes is then unknown. `cluster_state` is none before anything is committed.
 #[must_use]
-pub(super) fn drift(
+pub fn drift(
     spec: &Spec,
     inventory: &Inventory,
     swarm: Option<&SwarmView>,
@@ -78,7 +77,7 @@ pub(super) fn drift(
         }
     }
     for group in spec.groups.values() {
-        for address in &addresses_of(group) {
+        for address in &Vec::from_iter(group.addresses()) {
             if let Some((kind, why)) = seen.drift_of(spec, group.role, address) {
                 let why = host_problem(inventory, address).filter(|_| kind != DriftKind::Outdated).unwrap_or(why);
                 add(Some(address), kind, why);
@@ -104,12 +103,14 @@ pub(super) fn drift(
     found
 }
 
-/// The members or slots of a group, in order.
-pub(super) fn addresses_of(group: &kit_model::GroupSpec) -> Vec<Address> {
-    match group.members.is_empty() {
-        true => (1..=group.count).map(|slot| Address::of_slot(&group.name, slot)).collect(),
-        false => group.members.clone(),
-    }
+/// Describes the problem of a member's host, if it has one.
+#[must_use]
+pub fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> {
+    Some(match inventory.problem_of(address)? {
+        HostProblem::Unreachable { why, .. } => format!("host does not answer ({why})"),
+        HostProblem::DockerDown => "Docker does not answer".to_owned(),
+        HostProblem::BootFailed(why) => Condition::BootFailed { why: why.clone() }.to_string(),
+    })
 }
 
 /// Machines, volumes and nodes by address. Terminated machines are left out.
@@ -119,6 +120,7 @@ struct Observed<'a> {
     nodes: BTreeMap<&'a Address, Vec<&'a Node>>,
     services: Option<&'a BTreeMap<Address, ServiceReport>>,
     has_no_leader: bool,
+    is_complete: bool,
 }
 
 impl<'a> Observed<'a> {
@@ -129,6 +131,7 @@ impl<'a> Observed<'a> {
             nodes: BTreeMap::new(),
             services: swarm.map(|swarm| &swarm.services),
             has_no_leader: swarm.is_none(),
+            is_complete: inventory.complete,
         };
         for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
             seen.machines.entry(&machine.ownership.address).or_default().push(machine);
@@ -147,12 +150,20 @@ impl<'a> Observed<'a> {
     fn drift_of(&self, spec: &Spec, role: Role, address: &Address) -> Option<(DriftKind, String)> {
         let not_ready = |why: String| Some((DriftKind::NotReady, why));
         let machine = match self.machines.get(address).map(Vec::as_slice) {
+            None | Some([]) if !self.is_complete => {
+                return Some((DriftKind::Unknown, Condition::PartialListing.to_string()));
+            }
             None | Some([]) => return not_ready("no machine".to_owned()),
             Some([machine]) => *machine,
             Some(machines) => return not_ready(format!("{} machines are running", machines.len())),
         };
         if machine.state != MachineState::Running {
             return not_ready(format!("machine {} {}", machine.id, machine_state(machine.state)));
+        }
+        if let Some((actual, wanted)) = machine.ip.zip(spec.members.get(address).and_then(|member| member.ip))
+            && actual != wanted
+        {
+            return not_ready(Condition::WrongIp { actual, wanted }.to_string());
         }
         if spec.members.get(address).is_some_and(|member| member.volume.is_some()) {
             let volumes = self.volumes.get(address).into_iter().flatten();
@@ -164,7 +175,7 @@ impl<'a> Observed<'a> {
         let found = match role {
             Role::Plain => None,
             Role::Stateful => self.service_drift(address, machine),
-            Role::Manager | Role::Worker => self.node_drift(role, address),
+            Role::Manager | Role::Worker => self.node_drift(role, address, machine),
         };
         if found.is_some() {
             return found;
@@ -181,7 +192,7 @@ impl<'a> Observed<'a> {
         }
     }
 
-    fn node_drift(&self, role: Role, address: &Address) -> Option<(DriftKind, String)> {
+    fn node_drift(&self, role: Role, address: &Address, machine: &Machine) -> Option<(DriftKind, String)> {
         let not_ready = |why: String| Some((DriftKind::NotReady, why));
         if self.has_no_leader {
             return Some((DriftKind::Unknown, "the Swarm has no leader that reports its nodes".to_owned()));
@@ -191,11 +202,16 @@ impl<'a> Observed<'a> {
             Some([node]) => *node,
             Some(nodes) => return not_ready(format!("{} nodes in the Swarm", nodes.len())),
         };
+        // The Swarm reports the node of the former machine as ready until it misses its heartbeats.
+        if node.generation.is_some_and(|generation| generation != machine.ownership.generation) {
+            return not_ready("node has not joined the Swarm yet".to_owned());
+        }
         let is_unreachable = node.manager.is_some_and(|status| status.reachability == Reachability::Unreachable);
         if node.is_unknown() && !is_unreachable {
             return Some((DriftKind::Unknown, "the new Swarm leader has not heard from its node yet".to_owned()));
         }
         match role {
+            Role::Manager if node.manager.is_none() => not_ready("node is not a manager".to_owned()),
             Role::Manager if !node.is_healthy_voter() => not_ready("node is not a reachable manager".to_owned()),
             Role::Worker if node.state != NodeState::Ready => not_ready("node is down".to_owned()),
             Role::Manager | Role::Worker | Role::Plain | Role::Stateful => None,
@@ -204,7 +220,8 @@ impl<'a> Observed<'a> {
 }
 
 /// A machine's state as the end of a sentence: `is stopped`.
-pub(crate) const fn machine_state(state: MachineState) -> &'static str {
+#[must_use]
+pub const fn machine_state(state: MachineState) -> &'static str {
     match state {
         MachineState::Pending => "is starting",
         MachineState::Running => "is running",

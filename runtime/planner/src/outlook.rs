@@ -1,0 +1,187 @@
+//! What Kit does next by itself, and what it leaves to a person. `kitc status`, the web page and the metrics print this, and the simulator
+//! checks it (I24).
+
+use std::fmt;
+
+use kit_model::{Address, BlockedCondition, Condition, Inventory, MachineState, Spec, short_duration};
+use serde::Serialize;
+
+use crate::reconciler::{ControllerRole, Status};
+
+/// Age in milliseconds from which a controller's plan says nothing about the present. Without a leader, one observation can take half of it.
+pub const MAX_REPORT_AGE_MS: u64 = 60_000;
+
+/// What happens next in a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outlook {
+    /// Who acts.
+    pub next: Next,
+    /// Conditions of the plan. Those that need a person have the command: [`Condition::command`].
+    pub conditions: Vec<BlockedCondition>,
+}
+
+/// What Kit does next.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case", tag = "kind")]
+pub enum Next {
+    /// No current plan of the responsible controller is known.
+    Unknown,
+    /// Nothing: the controller found everything as the revision wants it.
+    Nothing,
+    /// It acts by itself.
+    Acts {
+        /// The first step or timer of each group, the earliest first. Never empty.
+        promises: Vec<Promise>,
+    },
+    /// It has no step and no timer for one, and waits until a condition ends.
+    Waits,
+    /// It has no step, and waits until the managers elect a leader.
+    WaitsForElection,
+    /// It has no step, and a condition needs a person.
+    NeedsPerson,
+}
+
+/// A step of the plan, or a timer at whose end the planner takes one. A new Swarm leader starts the timers again.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Promise {
+    /// The member, slot or resource. `None` for the recovery of the quorum.
+    pub address: Option<Address>,
+    /// Time from the plan to the step, in milliseconds. 0 for a step of the plan itself.
+    pub within_ms: u64,
+}
+
+/// Returns what happens next, from the plans of the controllers.
+///
+/// `reports` has the status of each running controller that is known, with the age of its plan in milliseconds. `cluster` is the last
+/// known revision with a listing: it shows if no controller is left.
+#[must_use]
+pub fn outlook(has_leader: bool, reports: &[(&Status, u64)], cluster: Option<(&Spec, &Inventory)>) -> Outlook {
+    if let Some(why) = cluster.filter(|_| !has_leader).and_then(|(spec, inventory)| without_managers(spec, inventory)) {
+        let reason = Condition::NeedsRecovery { why: why.to_owned() };
+        return Outlook { next: Next::NeedsPerson, conditions: vec![BlockedCondition { address: None, reason }] };
+    }
+    // The plan of a controller that has not noticed an election yet, or the loss of its leadership, is void.
+    let is_responsible = |status: &Status| match status.role {
+        ControllerRole::Waiting | ControllerRole::LeaseHolder => has_leader,
+        ControllerRole::Standby | ControllerRole::Recovering => !has_leader,
+        ControllerRole::TooOld => true,
+    };
+    let current = reports.iter().filter(|(status, age_ms)| *age_ms < MAX_REPORT_AGE_MS && is_responsible(status));
+    // Without a leader, each controller plans a recovery. The first one to act decides.
+    let first = current.map(|(status, _)| Outlook::from_status(status)).min_by_key(|outlook| outlook.next.rank());
+    first.unwrap_or(Outlook { next: Next::Unknown, conditions: Vec::new() })
+}
+
+/// Returns why no controller is left, if the listing proves that.
+fn without_managers(spec: &Spec, inventory: &Inventory) -> Option<&'static str> {
+    let managers = &spec.manager_group()?.members;
+    if managers.iter().all(|address| inventory.has_unreachable_host(address)) {
+        return Some("no host of a manager answers");
+    }
+    // A manager that the revision removes may still run a controller.
+    let mut machines =
+        inventory.machines.iter().filter(|it| spec.leader.as_deref() == Some(it.ownership.address.group()));
+    let may_run = machines.any(|machine| match machine.state {
+        MachineState::Pending | MachineState::Running => true,
+        MachineState::Unknown => !inventory.is_unreachable(&machine.id),
+        _ => false,
+    });
+    (!may_run && inventory.complete && crate::is_formed(inventory)).then_some("no manager is running")
+}
+
+impl Outlook {
+    fn from_status(status: &Status) -> Self {
+        let steps = status.steps.iter().map(|(address, ..)| Promise { address: Some(address.clone()), within_ms: 0 });
+        let timers = status.blocked.iter().filter_map(|blocked| {
+            Some(Promise { address: blocked.address.clone(), within_ms: time_to_step(&blocked.reason)? })
+        });
+        let mut candidates: Vec<Promise> = steps.chain(timers).collect();
+        candidates.sort_by_key(|promise| promise.within_ms);
+        // Members of a group may have to take turns, so only the first one's time is certain.
+        let mut promises: Vec<Promise> = Vec::new();
+        for candidate in candidates {
+            if !promises.iter().any(|promise| promise.group() == candidate.group()) {
+                promises.push(candidate);
+            }
+        }
+        let has = |holds: fn(&Condition) -> bool| status.blocked.iter().any(|blocked| holds(&blocked.reason));
+        let next = match () {
+            () if !promises.is_empty() => Next::Acts { promises },
+            () if has(|it| it.needs_action() || it.command(None).is_some()) => Next::NeedsPerson,
+            () if has(|it| matches!(it, Condition::NoQuorum { .. })) => Next::WaitsForElection,
+            () if status.converged => Next::Nothing,
+            () if status.blocked.is_empty() && status.role == ControllerRole::Standby => Next::Unknown,
+            () => Next::Waits,
+        };
+        Self { next, conditions: status.blocked.clone() }
+    }
+
+    /// True if only `kitc recover` gives the Swarm a leader again.
+    #[must_use]
+    pub fn needs_recovery(&self) -> bool {
+        let mut reasons = self.conditions.iter().map(|blocked| &blocked.reason);
+        reasons.any(|reason| matches!(reason, Condition::NeedsRecovery { .. } | Condition::RecoveryFailed { .. }))
+    }
+}
+
+/// Returns the milliseconds until the planner ends a condition with a step. Other timers only limit a wait, and a step need not follow.
+const fn time_to_step(condition: &Condition) -> Option<u64> {
+    match condition {
+        Condition::NodeDown { grace_left_ms: left_ms }
+        | Condition::ServiceDown { grace_left_ms: Some(left_ms), .. }
+        | Condition::HostRestarts { is_restarted: false, left_ms: left_ms @ 1.., .. }
+        | Condition::RecoveryPending { left_ms, .. } => Some(*left_ms),
+        _ => None,
+    }
+}
+
+impl Promise {
+    /// Returns the group of its member or slot.
+    #[must_use]
+    pub fn group(&self) -> Option<&str> {
+        self.address.as_ref().map(Address::group)
+    }
+}
+
+impl Next {
+    /// Order of the plans of several controllers. One that waits may be in the middle of a recovery that the others cannot do.
+    fn rank(&self) -> (u8, u64) {
+        match self {
+            Self::Acts { promises } => (0, promises.first().map_or(0, |promise| promise.within_ms)),
+            Self::Waits => (1, 0),
+            Self::NeedsPerson => (2, 0),
+            Self::WaitsForElection => (3, 0),
+            Self::Nothing => (4, 0),
+            Self::Unknown => (5, 0),
+        }
+    }
+}
+
+impl fmt::Display for Next {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Acts { promises } => promises.first().map_or(Ok(()), |promise| promise.fmt(f)),
+            Self::Unknown => write!(f, "What Kit does next is unknown: no current plan of a controller is known here."),
+            Self::Nothing => write!(f, "The controller had not seen this at its last check, and has no step planned."),
+            Self::Waits => write!(f, "Kit waits for this, and then plans its next step."),
+            Self::WaitsForElection => write!(
+                f,
+                "Kit has no step planned, and waits for the managers to elect a leader. If they do not, `kitc recover` looks for the reason."
+            ),
+            Self::NeedsPerson => write!(f, "Kit has no step planned for this."),
+        }
+    }
+}
+
+impl fmt::Display for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let time = short_duration(self.within_ms);
+        match &self.address {
+            Some(address) if self.within_ms == 0 => write!(f, "Kit works on {address} now."),
+            Some(address) => write!(f, "Kit repairs {address} by itself, starting in {time}."),
+            None => {
+                write!(f, "Kit restores the quorum by itself, starting in {time}. Do not initialize the Swarm again.")
+            }
+        }
+    }
+}
