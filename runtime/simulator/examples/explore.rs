@@ -17,6 +17,9 @@ use kit_simulator::{FAULTS, FaultKind, Run, SimulatedCluster, Simulator};
 /// Managers, workers and members of a stateful service of the clusters.
 const SHAPES: [(u32, u32, u32); 6] = [(3, 1, 0), (5, 0, 0), (3, 4, 0), (5, 6, 0), (3, 0, 0), (3, 1, 5)];
 
+/// Managers and workers of the clusters of hosts.
+const HOSTS: [(u32, u32); 2] = [(3, 2), (5, 3)];
+
 /// Number of runs for each invariant that are reduced to the shortest schedule.
 const MAX_SHOWN: u64 = 4;
 
@@ -25,11 +28,13 @@ fn main() {
     let runs = numbers.first().copied().unwrap_or(1_000);
     let first = numbers.get(1).copied().unwrap_or(1);
     let kinds: BTreeSet<FaultKind> = FAULTS.iter().map(|info| info.kind).collect();
-    let simulators = SHAPES.map(|(managers, workers, members)| {
+    let clusters = SHAPES.map(|(managers, workers, members)| {
         let cluster = SimulatedCluster::of_size(managers, workers).expect("a cluster");
-        let cluster = if members > 0 { cluster.with_service(members).expect("a cluster") } else { cluster };
-        Simulator::new(cluster, Policy::default())
+        if members > 0 { cluster.with_service(members).expect("a cluster") } else { cluster }
     });
+    let hosts = HOSTS.map(|(managers, workers)| SimulatedCluster::of_hosts(managers, workers).expect("a cluster"));
+    let simulators: Vec<Simulator> =
+        clusters.into_iter().chain(hosts).map(|cluster| Simulator::new(cluster, Policy::default())).collect();
     let started = std::time::Instant::now();
     let next = AtomicU64::new(first);
     let broken: Mutex<BTreeMap<u64, Run>> = Mutex::new(BTreeMap::new());

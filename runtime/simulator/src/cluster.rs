@@ -8,7 +8,9 @@ use std::sync::Arc;
 use kit_graph::{
     Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Resource, Script, Value,
 };
-use kit_model::{Address, Role, Spec};
+use kit_model::{Address, Role, Spec, Wording};
+
+use crate::fault::FaultKind;
 
 /// Maximum number of machines.
 pub const MAX_MACHINES: usize = 10_000;
@@ -19,6 +21,9 @@ const MAX_WATCHED: usize = 100;
 /// Member that an operator adds at the IP address of a worker without a name.
 const ADDED_MEMBER: &str = "added.a1";
 
+/// Provider of hosts that Kit cannot create.
+const HOSTS_PROVIDER: &str = "ssh.Provider";
+
 /// Cluster to simulate.
 #[derive(Debug, Clone)]
 pub struct SimulatedCluster {
@@ -26,6 +31,8 @@ pub struct SimulatedCluster {
     spec: Arc<Spec>,
     /// True if the simulated provider replaces another one.
     substituted: bool,
+    /// True if the machines are hosts that Kit cannot create.
+    has_hosts: bool,
     /// Members and slots that are checked in each listing.
     watched: Arc<[Address]>,
 }
@@ -87,12 +94,14 @@ impl SimulatedCluster {
             return Err(SimulatedClusterError::TooLarge(machines));
         }
         let substituted = !graph.cluster.provider.kind.starts_with("sim.");
+        let has_hosts = graph.cluster.provider.kind == HOSTS_PROVIDER;
         let graph = if substituted { with_simulated_provider(graph) } else { graph };
         let spec = Spec::from_graph(&graph).map_err(|error| SimulatedClusterError::Spec(error.to_string()))?;
         if spec.manager_group().is_none_or(|group| group.members.is_empty()) {
             return Err(SimulatedClusterError::NoLeader);
         }
-        let mut cluster = Self { graph: Arc::new(graph), spec: Arc::new(spec), substituted, watched: Arc::from([]) };
+        let mut cluster =
+            Self { graph: Arc::new(graph), spec: Arc::new(spec), substituted, has_hosts, watched: Arc::from([]) };
         let mut watched = cluster.managers().to_vec();
         if machines <= MAX_WATCHED {
             watched.extend(cluster.others());
@@ -192,6 +201,50 @@ impl SimulatedCluster {
         });
         graph.hash = graph.content_hash();
         Self::new(graph)
+    }
+
+    /// Creates a cluster of hosts that Kit cannot create. Every second one has a power command.
+    ///
+    /// # Errors
+    /// When there are more than [`MAX_MACHINES`], or no manager.
+    pub fn of_hosts(managers: u32, workers: u32) -> Result<Self, SimulatedClusterError> {
+        let mut graph = Graph::clone(&Self::of_size(managers, workers)?.graph);
+        HOSTS_PROVIDER.clone_into(&mut graph.cluster.provider.kind);
+        graph.resources.clear();
+        let power = Value::Script(Box::new(Script { text: "true".to_owned(), variables: Properties::new() }));
+        for (group, (prefix, subnet, count)) in graph.groups.iter_mut().zip([("m", 16, managers), ("w", 64, workers)]) {
+            let host = |n: u32| Member {
+                id: format!("{prefix}{n}"),
+                ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, subnet, 100).to_bits() + n).into()),
+                volume: Some(Arc::default()),
+                machine: (n % 2 == 1).then(|| ("power".to_owned(), power.clone())).into_iter().collect(),
+            };
+            group.population = Population::Members((1..=count).map(host).collect());
+            group.machine.properties.remove("network");
+            group.depends_on.clear();
+        }
+        Self::new(graph)
+    }
+
+    /// True if the machines are hosts that Kit cannot create.
+    #[must_use]
+    pub const fn has_hosts(&self) -> bool {
+        self.has_hosts
+    }
+
+    /// Words for its machines in a timeline.
+    pub(crate) const fn wording(&self) -> Wording {
+        if self.has_hosts { Wording::Hosts } else { Wording::Machines }
+    }
+
+    /// False for faults of a cloud's API and of its resources, if the cluster has hosts.
+    pub(crate) const fn can_have(&self, kind: FaultKind) -> bool {
+        use FaultKind::{Capacity, Lag, LoseVolume, PartialListing, Pin, Restore, Scale, Throttle, UnmanagedResource};
+        !self.has_hosts
+            || !matches!(
+                kind,
+                Throttle | Capacity | Lag | PartialListing | LoseVolume | UnmanagedResource | Restore | Scale | Pin
+            )
     }
 
     /// Returns the compiled file.

@@ -194,6 +194,11 @@ impl FaultKind {
         matches!(self, Self::LoseVolume | Self::Wipe | Self::Expire | Self::StaleVoter | Self::Restore)
     }
 
+    /// True if controllers may be unable to observe or to act while this fault lasts.
+    pub(crate) const fn blinds_controllers(self) -> bool {
+        matches!(self, Self::Throttle | Self::Lag | Self::PartialListing | Self::UnknownState | Self::Isolate)
+    }
+
     /// Returns the kind with this name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {

@@ -15,6 +15,8 @@ const MAX_STATES: usize = 512;
 #[derive(Debug, Clone)]
 pub(crate) struct History {
     pub(crate) policy: Policy,
+    /// True if the machines are hosts that Kit cannot create.
+    pub(crate) has_hosts: bool,
     /// All committed revisions.
     pub(crate) specs: BTreeMap<RevisionId, Arc<Spec>>,
     /// The committed cluster state.
@@ -154,6 +156,8 @@ pub(crate) enum Event<'a> {
     },
     /// A controller is about to stop the local Docker Engine, so that another manager becomes leader.
     TransferringLeadership { member: &'a Address, view: &'a View },
+    /// The status has turned out to be false, in this way.
+    FalseStatus(&'a str),
     /// Anything else.
     Changed,
 }
@@ -162,6 +166,7 @@ impl History {
     pub(crate) fn new(policy: Policy) -> Self {
         Self {
             policy,
+            has_hosts: false,
             specs: BTreeMap::new(),
             state: None,
             epochs: BTreeMap::new(),

@@ -75,7 +75,7 @@ struct ScheduleGenerator<'a> {
 
 impl ScheduleGenerator<'_> {
     fn add(&mut self, kind: FaultKind, target: Option<Target>, at_ms: u64, for_ms: u64) {
-        if self.kinds.contains(&kind) {
+        if self.kinds.contains(&kind) && self.cluster.can_have(kind) {
             self.faults.push(Fault { kind, target, from: self.from, at_ms, for_ms });
         }
     }

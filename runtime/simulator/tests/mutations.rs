@@ -214,7 +214,8 @@ fn of_size(managers: u32, workers: u32) -> SimulatedCluster {
     SimulatedCluster::of_size(managers, workers).expect("a cluster")
 }
 
-/// Parses `3 managers, 4 workers, --kill managers.m1@30s`. Instead of workers, it may have `5 members of a service`.
+/// Parses `3 managers, 4 workers, --kill managers.m1@30s`. Instead of workers, it may have `5 members of a service`, or
+/// `2 workers on hosts`.
 fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
     let mut parts = text.splitn(3, ", ");
     let mut part = || parts.next().expect(text);
@@ -222,6 +223,7 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
     let (managers, workers, flags) = (number(part()), part(), part());
     let cluster = match workers.ends_with("members of a service") {
         true => of_size(managers, 0).with_service(number(workers)).expect(text),
+        false if workers.ends_with("on hosts") => SimulatedCluster::of_hosts(managers, number(workers)).expect(text),
         false => of_size(managers, number(workers)),
     };
     let cluster = if workers.ends_with("with IP addresses") { with_ip_addresses(&cluster) } else { cluster };

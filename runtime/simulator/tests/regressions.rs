@@ -67,11 +67,48 @@ fn first_hundred_seeds_break_nothing() {
     let kinds = kit_simulator::FAULTS.iter().map(|info| info.kind).collect();
     let cluster = |managers, workers| SimulatedCluster::of_size(managers, workers).expect("a cluster");
     let with_service = cluster(3, 0).with_service(5).expect("a cluster");
-    let shapes = [cluster(3, 1), cluster(5, 2), with_service].map(|it| Simulator::new(it, Policy::default()));
+    let hosts = SimulatedCluster::of_hosts(3, 2).expect("a cluster");
+    let shapes = [cluster(3, 1), cluster(5, 2), with_service, hosts].map(|it| Simulator::new(it, Policy::default()));
     for seed in 1..=100_usize {
-        let (simulator, seed) = (&shapes[seed % 3], seed as u64);
+        let (simulator, seed) = (&shapes[seed % shapes.len()], seed as u64);
         let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
         let flags: Vec<String> = run.faults.iter().map(ToString::to_string).collect();
         assert_eq!(run.violation, None, "seed {seed}: {}", flags.join(" "));
+    }
+}
+
+/// Runs three managers and two workers on hosts with one schedule, and returns the timeline.
+fn on_hosts(faults: &[(FaultKind, &str)]) -> Vec<String> {
+    let simulator = Simulator::new(SimulatedCluster::of_hosts(3, 2).expect("a cluster"), Policy::default());
+    let faults: Vec<Fault> = faults.iter().map(|(kind, text)| Fault::parse(*kind, text).expect("a fault")).collect();
+    let run = simulator.run(0, &faults, 0, true);
+    assert_eq!(run.violation, None);
+    run.lines.into_iter().map(|line| format!("{} {}: {}", line.who, line.kind, line.what)).collect()
+}
+
+/// The leader dies after it has stopped Docker on the first manager of an update, and before it sets that host up again.
+#[test]
+fn controller_starts_the_manager_that_an_update_had_stopped() {
+    let lines = on_hosts(&[
+        (FaultKind::CrashOnSend, "leader@59s"),
+        (FaultKind::Update, "60s"),
+        (FaultKind::Stop, "leader@61s"),
+    ]);
+    assert!(lines.iter().any(|line| line.starts_with("managers.m3 step: set up host")), "{lines:#?}");
+    assert!(!lines.iter().any(|line| line.starts_with("operator recover")), "{lines:#?}");
+}
+
+#[test]
+fn person_recovers_hosts_when_the_status_asks() {
+    let lines = on_hosts(&[(FaultKind::Kill, "managers.m1@60s"), (FaultKind::Kill, "managers.m2@60s")]);
+    assert!(lines.iter().any(|line| line.contains("the hosts of 1 of 3 managers answer")), "{lines:#?}");
+}
+
+#[test]
+fn controllers_on_hosts_do_not_speak_of_machines_and_volumes() {
+    let faults =
+        [(FaultKind::Update, "10s"), (FaultKind::FailDocker, "workers.w2@5min+15min"), (FaultKind::Resize, "20min")];
+    for line in on_hosts(&faults).iter().filter(|line| line.starts_with("managers.")) {
+        assert!(!["machine", "volume", "terminat"].iter().any(|word| line.contains(word)), "{line}");
     }
 }

@@ -93,7 +93,9 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
     if !is_for_recovery(&sent.call.action) {
         return Err("which may not send it".to_owned());
     }
-    let since_ms = check_span(input, input.history.no_quorum)?;
+    // Nothing tells a host that is off from one that is cut off.
+    let history = input.history;
+    let since_ms = check_span(input, if history.has_hosts { history.no_answers } else { history.no_quorum })?;
     let needed_ms = input.history.policy.recovery_after_ms;
     if input.at_ms + CLOCK_TOLERANCE_MS * 5 < since_ms + needed_ms {
         let lost_ms = input.at_ms - since_ms;

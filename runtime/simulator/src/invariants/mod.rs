@@ -90,6 +90,7 @@ invariants! {
     "I20" "a controller that terminates its own machine" quorum::i20;
     "I21" "the same request more than three times without an effect" limits::i21;
     "I22" "an unknown state treated as dead" observations::i22;
+    "I24" "a promised repair that does not start in time, or a healthy status of a cluster that is not" i24;
     "I27" "a worker that votes" quorum::i27;
     "I28" "a stateful service split in two, or stopped by Kit" services::i28;
 }
@@ -110,6 +111,14 @@ pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
             what,
         })
         .collect()
+}
+
+/// `simulation/status.rs` compares the status with the simulated world.
+fn i24(input: &CheckInput<'_>) -> Result<(), String> {
+    match input.event {
+        Event::FalseStatus(what) => Err(what.to_owned()),
+        _ => Ok(()),
+    }
 }
 
 /// True if this is not an ID of the simulated cloud, but the description of an unmanaged resource.

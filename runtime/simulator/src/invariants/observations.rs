@@ -117,6 +117,13 @@ pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
     if found.impersonates {
         return Ok(());
     }
+    // An operator gives up a host that does not answer by removing it from the file. If it returns, Kit stops its Docker.
+    let address = &found.address;
+    let is_removed = input.history.spec().is_some_and(|spec| spec.content_of(address).is_none());
+    let is_silent = |seen: &Inventory| seen.has_unreachable_host(address) || seen.machines_of(address).next().is_none();
+    if input.history.has_hosts && is_removed && view_of(input, sent).inventory.as_deref().is_some_and(is_silent) {
+        return Ok(());
+    }
     let mut live = input.cloud.live_machines_at(&found.address);
     match live.find(|machine| input.cloud.node_on(&machine.id).is_none_or(|own| own.id == *node)) {
         Some(machine) => {
@@ -265,7 +272,8 @@ impl Decision<'_> {
             address.group() == group && has_nodes(address, |node| node.state == NodeState::Down) && !is_paused(address)
         };
         let down = running.filter(is_down).collect::<BTreeSet<_>>().len() as u64;
-        if total > 1 && down > 1 && down * 100 > total * u64::from(history.policy.mass_failure_percent) {
+        let is_ordered = old.iter().flat_map(|old| &old.approvals).any(|order| order.asks_for_repair_of(address));
+        if !is_ordered && total > 1 && down > 1 && down * 100 > total * u64::from(history.policy.mass_failure_percent) {
             return Err(format!("{address} is {what} while {down} of {total} members of its group are down"));
         }
         Ok(())

@@ -29,6 +29,12 @@ fn lost_member(fault: &Fault) -> Option<&Address> {
 impl Simulation {
     pub(super) fn start_fault(&mut self, index: usize) {
         let Some(fault) = self.faults.get(index).cloned() else { return };
+        if !self.cluster.can_have(fault.kind) {
+            return self.log(TimelineActor::Fault, "missed", None, || format!("{fault}: it cannot happen on hosts"));
+        }
+        if fault.kind.blinds_controllers() {
+            self.watch.note_disturbance(self.at_ms + fault.for_ms);
+        }
         let leader = self.cloud.leader();
         let target = match &fault.target {
             None => return self.start_general_fault(&fault),
@@ -87,6 +93,9 @@ impl Simulation {
     }
 
     fn start_member_fault(&mut self, fault: &Fault, target: &Address) {
+        if self.start_host_fault(fault, target) {
+            return;
+        }
         let (for_ms, member) = (fault.for_ms, target.clone());
         let pending = match fault.kind {
             FaultKind::Kill => return self.inject(&CloudFault::Kill(member)),
@@ -205,6 +214,7 @@ impl Simulation {
 
     /// Applies running faults to new machines and to IP addresses that have become free.
     pub(super) fn repeat_faults(&mut self) {
+        self.update_hosts();
         self.stop_docker();
         for ip in self.unmanaged_ips.clone() {
             // Fails while the member's machine uses the address.
@@ -262,6 +272,7 @@ impl Simulation {
     pub(super) fn freeze(&mut self, member: &Address, for_ms: u64, when: &str) {
         let Some(controller) = self.controllers.get_mut(member) else { return };
         controller.frozen_until_ms = controller.frozen_until_ms.max(self.at_ms + for_ms);
+        self.watch.note_disturbance(self.at_ms + for_ms);
         if !when.is_empty() {
             self.log(TimelineActor::Fault, "freeze", Some(member), || {
                 format!("kitc is frozen {when} for {} s", for_ms / 1000)

@@ -2,8 +2,10 @@
 
 mod controller;
 mod faults;
+mod hosts;
 mod operator;
 mod requests;
+mod status;
 mod tracker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +25,9 @@ use crate::invariants::{self, CheckInput, InvariantViolation};
 use crate::random::{Random, Stream};
 use crate::run::{CONVERGENCE_BOUND_MS, Timeline, TimelineActor};
 use controller::{Controller, StateVolume};
+use hosts::{Hosts, use_host_settings};
 use operator::Operator;
+use status::StatusWatch;
 use tracker::Tracker;
 
 /// Maximum number of events in one run. An hour with five managers has about 20,000.
@@ -130,6 +134,9 @@ pub(crate) struct Simulation {
     ready_ms: Option<u64>,
     history: History,
     tracker: Tracker,
+    watch: StatusWatch,
+    /// None in a cloud.
+    hosts: Option<Hosts>,
     pub(crate) violation: Option<InvariantViolation>,
     also_broken: Vec<InvariantViolation>,
     pub(crate) timeline: Timeline,
@@ -149,10 +156,12 @@ impl Simulation {
     pub(crate) fn new(cluster: Arc<SimulatedCluster>, policy: Policy, seed: u64, timeline: Timeline) -> Self {
         let spec = Arc::clone(cluster.spec());
         let mut history = History::new(policy.clone());
+        history.has_hosts = cluster.has_hosts();
         history.specs.insert(spec.revision.clone(), Arc::clone(&spec));
         let mut simulation = Self {
             cloud: SimCloud::new(settings_of(&cluster), seed),
             uid: ClusterUid::new(format!("{:016x}", Random::new(seed, Stream::ClusterUid).number())),
+            hosts: cluster.has_hosts().then(Hosts::default),
             cluster,
             policy,
             at_ms: 0,
@@ -169,6 +178,7 @@ impl Simulation {
             ready_ms: None,
             history,
             tracker: Tracker::default(),
+            watch: StatusWatch::default(),
             violation: None,
             also_broken: Vec::new(),
             timeline,
@@ -226,6 +236,9 @@ impl Simulation {
             // A new leader learns slowly which managers answer.
             settings.reachability_unknown_ms = random.within(5_000, 50_000);
         }
+        if self.hosts.is_some() {
+            use_host_settings(&mut settings);
+        }
         self.cloud.set_settings(settings);
     }
 
@@ -258,7 +271,12 @@ impl Simulation {
     }
 
     fn log(&mut self, who: TimelineActor, kind: &str, address: Option<&Address>, what: impl FnOnce() -> String) {
-        self.timeline.add(self.at_ms, who, kind, Level::Info, address, what);
+        // Faults, an operator's actions, and elections, after which the new leader starts its timers again.
+        if matches!(who, TimelineActor::Fault | TimelineActor::Operator) || kind == "leader" {
+            self.watch.note_disturbance(self.at_ms);
+        }
+        let wording = self.cluster.wording();
+        self.timeline.add(self.at_ms, who, kind, Level::Info, address, || wording.translate(&what()));
     }
 
     fn schedule(&mut self, at_ms: u64, task: Task) {
@@ -398,5 +416,9 @@ impl Simulation {
 
 /// Returns the settings of the simulated cloud in the cluster's file.
 fn settings_of(cluster: &SimulatedCluster) -> SimSettings {
-    SimSettings::from_provider(&cluster.spec().provider).unwrap_or_default()
+    let mut settings = SimSettings::from_provider(&cluster.spec().provider).unwrap_or_default();
+    if cluster.has_hosts() {
+        use_host_settings(&mut settings);
+    }
+    settings
 }

@@ -117,16 +117,19 @@ impl Simulation {
         }
         self.touch();
         if !self.operator.is_formed {
+            self.attend_to_hosts(false);
             self.create_cluster();
             return self.check_as_operator(BOOTSTRAP_EVERY_MS);
         }
+        self.check_status();
+        let is_asked_to_recover = self.attend_to_hosts(true);
         if let Some(change) = self.operator.changes.front().cloned() {
             self.commit_change(&change);
         }
         self.solve_problems();
         self.replace_only_manager();
         if self.operator.outage.is_none() {
-            self.recover_swarm();
+            self.recover_swarm(is_asked_to_recover);
         }
         let operator = &self.operator;
         let is_busy = !operator.changes.is_empty() || operator.is_recovering || operator.outage.is_some();
@@ -360,8 +363,8 @@ impl Simulation {
         self.cluster.managers().iter().filter(is_absent).cloned().collect()
     }
 
-    /// Starts or continues `kitc recover` after a long time without a leader.
-    fn recover_swarm(&mut self) {
+    /// Starts or continues `kitc recover` after a long time without a leader. On hosts, `is_asked` says if the status names that command.
+    fn recover_swarm(&mut self, is_asked: Option<bool>) {
         if self.cloud.leader().is_some() {
             self.operator.leaderless = 0;
             self.operator.is_recovering = false;
@@ -373,7 +376,7 @@ impl Simulation {
         };
         let is_any_running = self.cluster.managers().iter().any(runs);
         let needed = if is_any_running { CHECKS_BEFORE_RECOVERING } else { CHECKS_BEFORE_ACTING };
-        if self.operator.leaderless >= needed && !self.operator.is_recovering {
+        if is_asked.unwrap_or(self.operator.leaderless >= needed) && !self.operator.is_recovering {
             self.operator.is_recovering = true;
             self.log(TimelineActor::Operator, "recover", None, || {
                 "runs `kitc recover`, because the Swarm has no leader".to_owned()

@@ -73,8 +73,12 @@ impl Simulation {
             Effect::CommitState { id, base, cluster_state } => {
                 self.start_write(member, process, id, Some(base), cluster_state)
             }
-            Effect::Mutate(call) => self.queue_call(member, process, call),
+            Effect::Mutate(call) => {
+                self.watch.note_step(&call.address);
+                self.queue_call(member, process, call);
+            }
             Effect::StopLocalEngine { id } => {
+                self.watch.note_step(member);
                 let running = self.controllers.get(member).and_then(|controller| controller.running.as_ref());
                 let view = running.map(|running| running.view.clone()).unwrap_or_default();
                 self.check_invariants(history::Event::TransferringLeadership { member, view: &view });
@@ -91,7 +95,8 @@ impl Simulation {
             Effect::Report(report) => {
                 let who = TimelineActor::Controller(member.clone());
                 let address = report.address.as_ref();
-                self.timeline.add(self.at_ms, who, &report.kind, report.level, address, || report.message.clone());
+                let message = || self.cluster.wording().translate(&report.message);
+                self.timeline.add(self.at_ms, who, &report.kind, report.level, address, message);
             }
             Effect::WakeAt { boot_ms } => {
                 let Some(controller) = self.controllers.get_mut(member) else { return };
@@ -161,7 +166,9 @@ impl Simulation {
         if self.has_partial_listings && self.random.percent(PARTIAL_PERCENT) {
             let _always_possible = self.cloud.inject(&CloudFault::PartialListings(1), self.at_ms);
         }
-        self.cloud.list(from, &self.uid, &ips, started, self.at_ms).map(Arc::new).map_err(|error| error.to_string())
+        let inventory =
+            self.cloud.list(from, &self.uid, &ips, started, self.at_ms).map_err(|error| error.to_string())?;
+        Ok(Arc::new(self.list_hosts(from, inventory)))
     }
 
     /// Lets a controller receive an event other than the result of a request.
@@ -216,6 +223,7 @@ impl Simulation {
         self.track_commits();
         let controller = self.controllers.get_mut(&member);
         if controller.is_some_and(|it| it.take_fault(|fault| *fault == PendingFault::LoseCommit).is_some()) {
+            self.watch.note_disturbance(self.at_ms);
             result = CommitResult::Unknown("the answer was lost".to_owned());
         }
         let answer_ms = match result {
@@ -339,7 +347,12 @@ impl Simulation {
             Actor::Controller { member, .. } => Sender::Member(member.clone()),
             Actor::Operator(_) => Sender::Operator,
         };
-        let outcome = self.cloud.execute(&from, &self.uid, &sent.call, at_ms);
+        let on_host = self.execute_on_host(&from, &sent.call);
+        let outcome = on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at_ms));
+        if lost.is_some() {
+            // The fault that delayed it, or lost its answer, takes effect only now.
+            self.watch.note_disturbance(at_ms);
+        }
         self.note_repeat(&sent.call, &outcome);
         let late_ms = at_ms.saturating_sub(sent.at_ms);
         self.check_invariants(history::Event::Executed { sent: &sent, outcome: &outcome, late_ms, was_ready });

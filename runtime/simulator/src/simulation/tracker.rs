@@ -345,7 +345,7 @@ impl Simulation {
         self.serves(address) && self.is_up_to_date(address)
     }
 
-    fn is_up_to_date(&self, address: &Address) -> bool {
+    pub(super) fn is_up_to_date(&self, address: &Address) -> bool {
         let wanted = self.operator.wanted.content_of(address);
         self.cloud.live_machines_at(address).any(|machine| Some(&machine.ownership.content) == wanted)
     }

@@ -1,0 +1,243 @@
+//! Hosts that Kit cannot create, as with `std/ssh`, on top of the simulated cloud.
+//!
+//! | on a host | in the simulated cloud |
+//! | --- | --- |
+//! | Kit sets up the host, or stops Docker | a machine is created with its volume, or terminated, at once |
+//! | the host is off | its machine is stopped, and nobody can start it but a power command or a person |
+//! | the host is off, frozen or cut off, or its SSH server is down | it is listed in an unknown state, and refuses requests |
+//!
+//! A person helps only when the status asks for that, or has named the host for half an hour. So a status that promises too much leads to a cluster that does not converge (I21).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use kit_model::{
+    Action, Address, Attachment, Authority, Call, CallError, CallId, ContentHash, ErrorClass, Generation, HostProblem,
+    Inventory, Machine, MachineId, MachineState, MemberSpec, Now, Outcome, OwnershipTags, Token, Volume, VolumeId,
+    VolumeState,
+};
+use kit_sim::{CloudFault, Sender, SimSettings, SimVolumeState};
+
+use super::Simulation;
+use crate::fault::{Fault, FaultKind};
+use crate::run::TimelineActor;
+
+/// Time in milliseconds from the first request of the status until a person has switched a host on.
+const PERSON_MS: u64 = 90_000;
+
+/// Time in milliseconds for which a person lets a Swarm leader try power commands. All three for one host fit into it.
+const PATIENCE_MS: u64 = 35 * 60_000;
+
+/// Power and SSH servers of the hosts. Times are milliseconds of virtual time.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Hosts {
+    off: BTreeMap<Address, HostOff>,
+    /// End of the time in which a host's SSH server is down.
+    without_ssh: BTreeMap<Address, u64>,
+}
+
+#[derive(Debug, Clone)]
+struct HostOff {
+    /// True if its power command does not help.
+    is_broken: bool,
+    /// Time of the failure.
+    since_ms: u64,
+    /// Time when a person was first asked to look at it.
+    asked_ms: Option<u64>,
+}
+
+/// Changes the settings of a cloud to those of hosts: each answers for itself, and executes a request at once.
+pub(super) const fn use_host_settings(settings: &mut SimSettings) {
+    settings.strong_listings = true;
+    settings.listing_lag_ms = 0;
+    settings.freed_permille = 1_000;
+    // A host keeps the record of its last machine.
+    settings.forget_ms = u64::MAX / 2;
+    settings.pending_ms = 1;
+    settings.stop_ms = 1;
+    settings.shutdown_ms = 1;
+    settings.volume_ms = 1;
+    settings.attach_ms = 1;
+    settings.detach_ms = 1;
+}
+
+/// Returns the ID in the listing of a host that does not answer.
+fn unreachable_machine(address: &Address) -> MachineId {
+    MachineId::new(format!("i-host-{address}"))
+}
+
+fn has_power(member: &MemberSpec) -> bool {
+    member.machine.properties.get("power").is_some_and(|power| *power != kit_graph::Value::Null)
+}
+
+fn refused(class: ErrorClass, message: &str) -> Outcome {
+    Outcome::Refused(CallError { class, code: "Host".to_owned(), message: message.to_owned() })
+}
+
+impl Simulation {
+    /// Starts a fault that has another effect on a host than in a cloud. Returns false for all others.
+    pub(super) fn start_host_fault(&mut self, fault: &Fault, target: &Address) -> bool {
+        let Some(hosts) = &mut self.hosts else { return false };
+        match fault.kind {
+            FaultKind::Kill | FaultKind::Stop => {
+                let is_broken = fault.kind == FaultKind::Kill;
+                hosts.off.insert(target.clone(), HostOff { is_broken, since_ms: self.at_ms, asked_ms: None });
+            }
+            FaultKind::UnknownState => _ = hosts.without_ssh.insert(target.clone(), self.at_ms + fault.for_ms),
+            // Hosts have no API that could stay reachable.
+            FaultKind::Isolate => _ = self.cloud.inject(&CloudFault::Cut(target.clone()), self.at_ms),
+            _ => return false,
+        }
+        self.touch();
+        true
+    }
+
+    /// Lets the machines follow the power of their hosts, and gives new ones the host's disk.
+    pub(super) fn update_hosts(&mut self) {
+        let Some(hosts) = &self.hosts else { return };
+        for address in self.cluster.spec().members.keys() {
+            let Some(machine) = self.cloud.live_machines_at(address).last() else { continue };
+            let volume = self.cloud.volumes_at(address).find(|volume| volume.state == SimVolumeState::Available);
+            // The states are right for each of these, so none fails.
+            match (machine.state, hosts.off.contains_key(address), volume) {
+                (MachineState::Running, true, _) => {
+                    _ = self.cloud.inject(&CloudFault::Stop(address.clone()), self.at_ms)
+                }
+                (MachineState::Stopped, false, _) => {
+                    _ = self.cloud.inject(&CloudFault::Start(address.clone()), self.at_ms)
+                }
+                (MachineState::Running, false, Some(volume)) => {
+                    let action = Action::AttachVolume { volume: volume.id.clone(), machine: machine.id.clone() };
+                    let (id, authority, address) = (CallId(0), Authority::Operator, address.clone());
+                    let call = Call { id, address, authority, not_after_boot_ms: u64::MAX, action };
+                    self.cloud.execute(&Sender::Operator, &self.uid, &call, self.at_ms);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// True if `from` can log in to the host of `address`. A manager needs no login to its own host.
+    fn host_answers(&self, from: &Sender, address: &Address) -> bool {
+        let Some(hosts) = &self.hosts else { return true };
+        let is_cut_off =
+            |address: &Address| self.cloud.live_machines_at(address).any(|it| it.is_cut_off() || it.frozen);
+        match from {
+            _ if hosts.off.contains_key(address) => false,
+            Sender::Member(member) if member == address => true,
+            Sender::Member(member) if is_cut_off(member) => false,
+            _ => !is_cut_off(address) && hosts.without_ssh.get(address).is_none_or(|until_ms| self.at_ms >= *until_ms),
+        }
+    }
+
+    /// Converts a listing of the cloud to what the hosts answer. Without hosts, it stays as it is.
+    pub(super) fn list_hosts(&self, from: &Sender, mut inventory: Inventory) -> Inventory {
+        if self.hosts.is_none() {
+            return inventory;
+        }
+        inventory.machines.retain(|machine| {
+            let address = &machine.ownership.address;
+            self.host_answers(from, address)
+                && self.cloud.machines_at(address).last().is_some_and(|it| it.id == machine.id)
+        });
+        for machine in inventory.machines.iter_mut().filter(|machine| !machine.state.is_terminal()) {
+            machine.state = MachineState::Running;
+        }
+        inventory.volumes.retain(|volume| self.host_answers(from, &volume.ownership.address));
+        for volume in &mut inventory.volumes {
+            let mut live = inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
+            let machine = live.find(|machine| machine.ownership.address == volume.ownership.address);
+            let attachment = machine.map(|machine| Attachment { machine: machine.id.clone(), attached: true });
+            volume.state = attachment.map_or(VolumeState::Available, VolumeState::Held);
+        }
+        let is_formed = kit_planner::is_formed(&inventory);
+        let spec = &self.operator.wanted;
+        for member in spec.members.values().filter(|member| !self.host_answers(from, &member.address)) {
+            let is_manager = spec.leader.as_ref() == Some(&member.group);
+            // The Swarm may have been initialized there.
+            inventory.complete &= is_formed || !is_manager;
+            let ownership = OwnershipTags {
+                uid: self.uid.clone(),
+                address: member.address.clone(),
+                generation: Generation(0),
+                content: ContentHash::new(""),
+                token: Token::new(""),
+            };
+            let id = unreachable_machine(&member.address);
+            inventory.volumes.push(Volume {
+                id: VolumeId::new(format!("vol-host-{}", member.address)),
+                ownership: ownership.clone(),
+                state: VolumeState::Unknown,
+                formed: is_formed && is_manager,
+            });
+            inventory.machines.push(Machine { id: id.clone(), ownership, state: MachineState::Unknown, ip: member.ip });
+            let problem = HostProblem::Unreachable { why: "timeout".to_owned(), has_power: has_power(member) };
+            inventory.problems.insert(id, problem);
+        }
+        inventory
+    }
+
+    /// Returns the result of a request that a host refuses, or of a power command. `None` if the cloud executes it.
+    pub(super) fn execute_on_host(&mut self, from: &Sender, call: &Call) -> Option<Outcome> {
+        self.hosts.as_ref().filter(|_| !call.action.is_for_swarm())?;
+        let address = &call.address;
+        match &call.action {
+            Action::RebootMachine { machine } if *machine == unreachable_machine(address) => {
+                self.run_power_command(address);
+                Some(Outcome::Done)
+            }
+            _ if !self.host_answers(from, address) => Some(refused(ErrorClass::NotYet, "the host does not answer")),
+            Action::CreateMachine(request) => {
+                let last = self.cloud.machines_at(address).last()?;
+                let is_taken = !last.state.is_terminal() || last.ownership.generation > request.generation;
+                (is_taken && last.ownership.token != request.token)
+                    .then(|| refused(ErrorClass::Conflict, "the host has another machine"))
+            }
+            _ => None,
+        }
+    }
+
+    /// Turns a host off and on again. A broken one stays off.
+    fn run_power_command(&mut self, address: &Address) {
+        let Some(hosts) = &mut self.hosts else { return };
+        hosts.without_ssh.remove(address);
+        hosts.off.retain(|other, off| other != address || off.is_broken);
+        // Fails for a host that was off, which starts instead.
+        let _ = self.cloud.inject(&CloudFault::Reboot(address.clone()), self.at_ms);
+        self.touch();
+    }
+
+    /// Does what the status asks of a person on hosts: switches them on. Returns whether it asks for `kitc recover`; `None` in a cloud.
+    pub(super) fn attend_to_hosts(&mut self, is_formed: bool) -> Option<bool> {
+        if self.hosts.as_ref()?.off.is_empty() && self.cloud.leader().is_some() {
+            return Some(false);
+        }
+        let inventory: Option<Arc<Inventory>> = self.list(&Sender::Operator, Now::default()).ok();
+        let outlook = self.outlook(inventory.as_deref());
+        let needs_recovery = outlook.needs_recovery();
+        let wanted = Arc::clone(&self.operator.wanted);
+        let at_ms = self.at_ms;
+        let is_asked = |address: &Address, off: &HostOff| {
+            let mut own = outlook.conditions.iter().filter(|blocked| blocked.address.as_ref() == Some(address));
+            let is_overdue = at_ms >= off.since_ms + PATIENCE_MS;
+            // `kitc apply` and `kitc recover` name the hosts that they wait for. One that left the file is switched on some day.
+            !is_formed
+                || needs_recovery
+                || !wanted.members.contains_key(address)
+                || own.any(|blocked| blocked.reason.needs_action() || is_overdue)
+        };
+        let hosts = self.hosts.as_mut()?;
+        let mut switched_on = Vec::new();
+        for (address, off) in hosts.off.iter_mut().filter(|(address, off)| is_asked(address, off)) {
+            if at_ms >= *off.asked_ms.get_or_insert(at_ms) + PERSON_MS {
+                switched_on.push(address.clone());
+            }
+        }
+        hosts.off.retain(|address, _| !switched_on.contains(address));
+        for address in switched_on {
+            self.touch();
+            self.log(TimelineActor::Operator, "power", Some(&address), || "switches the host on".to_owned());
+        }
+        Some(needs_recovery)
+    }
+}
