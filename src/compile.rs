@@ -85,8 +85,22 @@ impl Input {
         &self,
         console: &mut Console,
     ) -> Result<(Graph, BTreeMap<String, AnswerOrigin>), Failure> {
+        self.build_offline(console).map(|(built, origins)| (built.graph, origins))
+    }
+
+    /// Compiles the file like [`Self::offline_graph`]. Also returns a shell command that runs `subcommand` with the same file and inputs.
+    pub(crate) fn offline_graph_with_command(
+        &self,
+        subcommand: &str,
+        console: &mut Console,
+    ) -> Result<(Graph, String), Failure> {
+        let (built, _) = self.build_offline(console)?;
+        Ok((built.graph, self.input_args.command(subcommand, &self.file, &built.parameters)))
+    }
+
+    fn build_offline(&self, console: &mut Console) -> Result<(Built, BTreeMap<String, AnswerOrigin>), Failure> {
         let mut resolver = DataSourceResolver::new(&self.file, &cluster::default_state_directory()).offline();
-        let graph = self.built(&mut resolver, console)?.graph;
+        let built = self.built(&mut resolver, console)?;
         let asked = resolver.into_origins();
         let open = asked.iter().filter(|(_, asked)| asked.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
         let open: Vec<String> = open.collect();
@@ -97,7 +111,7 @@ impl Input {
                 "no network is used: placeholder values for {keys}; --metadata SNAPSHOT.json gives the real ones"
             )?;
         }
-        Ok((graph, asked))
+        Ok((built, asked))
     }
 
     /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and those that the template can ask for.

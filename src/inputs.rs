@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kit_compiler::{Inputs, Sources};
+use kit_compiler::{Inputs, ParameterValue, Sources};
 use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
 
 use crate::codes;
@@ -78,6 +78,26 @@ impl InputArgs {
         self.metadata.as_deref()
     }
 
+    /// Returns a shell command that runs `subcommand` with `file` and these inputs. It repeats the environment variables that set
+    /// one of the file's `parameters`, except secret ones.
+    pub(crate) fn command(&self, subcommand: &str, file: &Path, parameters: &[ParameterValue]) -> String {
+        let is_public = |variable: &str| {
+            let parameter = parameters.iter().find(|parameter| parameter.name == parameter_of(variable));
+            parameter.is_some_and(|parameter| !has_secret(&parameter.value))
+        };
+        let path = |path: &Path| shell_word(&path.to_string_lossy());
+        let mut words = Vec::new();
+        for (variable, value) in variables().filter(|(variable, _)| is_public(variable)) {
+            words.push(format!("{variable}={}", shell_word(&value.to_string_lossy())));
+        }
+        words.push(format!("kitc {subcommand} {}", path(file)));
+        words.extend(self.params.iter().map(|file| format!("--params {}", path(file))));
+        words.extend(self.set.iter().map(|assignment| format!("--set {}", shell_word(assignment))));
+        words.extend(self.secret.iter().map(|source| format!("--secret {}", shell_word(source))));
+        words.extend(self.metadata.iter().map(|file| format!("--metadata {}", path(file))));
+        words.join(" ")
+    }
+
     /// Reads all inputs, and returns them with their errors. Options override environment variables, which override files.
     pub(crate) fn read(&self, sources: &mut Sources) -> (Inputs, Vec<Diagnostic>) {
         let mut inputs = Inputs::new();
@@ -121,6 +141,21 @@ impl InputArgs {
         }
         (inputs, found)
     }
+}
+
+/// True if a value is a secret, or contains one.
+fn has_secret(value: &kit_graph::Value) -> bool {
+    let properties = kit_graph::Properties::from_iter([(String::new(), value.clone())]);
+    let mut names = std::collections::BTreeSet::new();
+    kit_graph::secrets_in(&properties, &mut names);
+    !names.is_empty()
+}
+
+/// Quotes an argument for a shell, unless it is plain like `size=9` or `leader@60s+30s`.
+pub(crate) fn shell_word(text: &str) -> String {
+    let is_plain =
+        !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "=@+-_./:,".contains(letter));
+    shlex::try_quote(text).ok().filter(|_| !is_plain).map_or_else(|| text.to_owned(), Into::into)
 }
 
 /// Returns the environment variables that set parameters, sorted by name to make runs reproducible.

@@ -1,24 +1,26 @@
 //! `kitc simulate`: simulates a cluster and its faults in virtual time, with the production reconciler.
 
-use std::collections::BTreeSet;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write as _;
 use std::path::PathBuf;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::thread::ScopedJoinHandle;
 use std::time::{Duration, Instant};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use kit_graph::Graph;
 use kit_model::Policy;
-use kit_simulator::{FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, Target, parse_time};
+use kit_simulator::{FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, Target, parse_time, shape_of};
 
 use crate::codes;
 use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::files;
 use crate::formats::Format;
-use crate::inputs::InputArgs;
+use crate::inputs::{InputArgs, shell_word};
 use crate::timeline::{Page, flags, json_of, span};
 
 /// Interval between updates of the progress line.
@@ -27,14 +29,11 @@ const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 /// Maximum number of failed seeds in the output. Most of them have the same few causes.
 const MAX_SHOWN: usize = 10;
 
-/// Clusters for `--runs` without a file: numbers of managers and workers.
-const SHAPES: [(u32, u32); 5] = [(3, 1), (5, 0), (3, 4), (5, 6), (3, 0)];
-
 /// Simulate a cluster and its faults in virtual time
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Simulate {
-    /// Cluster file; without one, clusters of three and five managers are simulated
+    /// Cluster file; without one, the seed selects one of several built-in clusters
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -131,10 +130,13 @@ impl Args for ScheduleFlags {
 
 impl FromArgMatches for ScheduleFlags {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut faults: Vec<Fault> =
-            FAULTS.iter().flat_map(|info| matches.get_many::<Fault>(info.name).unwrap_or_default().cloned()).collect();
-        faults.sort_by_key(|fault| fault.at_ms);
-        Ok(Self(faults))
+        // Events with the same time happen in the order of their options, so that a printed schedule repeats its run.
+        let mut faults = BTreeMap::new();
+        for info in FAULTS {
+            let positions = matches.indices_of(info.name).unwrap_or_default();
+            faults.extend(positions.zip(matches.get_many::<Fault>(info.name).unwrap_or_default().cloned()));
+        }
+        Ok(Self(faults.into_values().collect()))
     }
 
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
@@ -151,20 +153,17 @@ fn capitalised(text: &str) -> String {
 impl Simulate {
     /// Runs one simulation and prints it, or many with `--runs` and prints the failures.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let kinds = self.kinds();
-        let at_least_ms = self.duration.unwrap_or(0);
-        let subjects = self.subjects(console)?;
-        self.targets_exist(&subjects)?;
-        let rehearsals: Vec<Simulator> =
-            subjects.into_iter().map(|subject| Simulator::new(subject, Policy::default())).collect();
+        let source = self.source(console)?;
+        let clusters = source.clusters()?;
         match self.runs {
-            Some(runs) => self.explore(&rehearsals, runs, &kinds, at_least_ms, console),
-            None => self.show_one(&rehearsals, &kinds, at_least_ms, console),
+            Some(runs) => {
+                clusters.iter().try_for_each(|cluster| self.check_targets(cluster))?;
+                self.explore(&source, &clusters, runs, console)
+            }
+            None => self.show_one(&source, &clusters, console),
         }
     }
-}
 
-impl Simulate {
     fn kinds(&self) -> BTreeSet<FaultKind> {
         let all = || FAULTS.iter().map(|info| info.kind);
         if self.faults.is_empty() && self.runs.is_some() {
@@ -183,36 +182,22 @@ impl Simulate {
         kinds
     }
 
-    /// Returns the cluster of the file or, without a file, clusters of three and five managers.
-    fn subjects(&self, console: &mut Console) -> Result<Vec<SimulatedCluster>, Failure> {
-        let refused =
-            |error: kit_simulator::SimulatedClusterError| Failure::new(codes::NOT_SIMULATED, error.to_string());
-        if let Some(file) = &self.file {
-            let graph = Input::new(file.clone(), self.input_args.clone()).offline_graph(console)?.0;
-            return Ok(vec![SimulatedCluster::new(graph).map_err(refused)?]);
-        }
-        SHAPES
-            .iter()
-            .map(|&(managers, workers)| SimulatedCluster::of_size(managers, workers).map_err(refused))
-            .collect()
+    /// Compiles the file, if there is one.
+    fn source(&self, console: &mut Console) -> Result<Source, Failure> {
+        let Some(file) = &self.file else { return Ok(Source { graph: None, command: "kitc simulate".to_owned() }) };
+        let input = Input::new(file.clone(), self.input_args.clone());
+        let (graph, command) = input.offline_graph_with_command("simulate", console)?;
+        Ok(Source { graph: Some(graph), command })
     }
 
     /// Fails if the target of a fault does not exist: the cluster would seem to survive the fault.
-    fn targets_exist(&self, subjects: &[SimulatedCluster]) -> Result<(), Failure> {
+    fn check_targets(&self, cluster: &SimulatedCluster) -> Result<(), Failure> {
+        let spec = cluster.spec();
         for fault in &self.schedule.0 {
             let Some(Target::Address(address)) = &fault.target else { continue };
             // Scaling may create a slot later. Members must be in the file.
-            let known = subjects.iter().any(|subject| {
-                let spec = subject.spec();
-                spec.content_of(address).is_some() || (address.slot().is_some() && spec.group_of(address).is_some())
-            });
-            if !known {
-                let members: Vec<&str> = subjects
-                    .iter()
-                    .flat_map(|subject| subject.spec().members.keys())
-                    .map(kit_model::Address::as_str)
-                    .take(MAX_SHOWN)
-                    .collect();
+            if spec.content_of(address).is_none() && (address.slot().is_none() || spec.group_of(address).is_none()) {
+                let members: Vec<&str> = spec.members.keys().map(kit_model::Address::as_str).take(MAX_SHOWN).collect();
                 let text = format!("the cluster has no machine {address}");
                 return Err(Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(
                     "use `leader`, `follower`, a numbered machine such as workers.1, or a member: {}",
@@ -223,27 +208,34 @@ impl Simulate {
         Ok(())
     }
 
-    /// Returns the faults of one run: those of the options and the random ones of the seed.
-    fn faults_of(&self, rehearsal: &Simulator, seed: u64, kinds: &BTreeSet<FaultKind>) -> Vec<Fault> {
+    /// Runs the faults of the options and the random ones of the seed.
+    fn run_seed(&self, simulator: &Simulator, seed: u64, kinds: &BTreeSet<FaultKind>, timeline: bool) -> Run {
         let mut faults = self.schedule.0.clone();
-        faults.extend(rehearsal.schedule(seed, kinds));
-        faults.sort_by_key(|fault| fault.at_ms);
-        faults
+        faults.extend(simulator.schedule(seed, kinds));
+        simulator.run(seed, &faults, self.duration.unwrap_or(0), timeline)
     }
 
-    fn show_one(
-        &self,
-        rehearsals: &[Simulator],
-        kinds: &BTreeSet<FaultKind>,
-        at_least_ms: u64,
-        console: &mut Console,
-    ) -> Result<Exit, Failure> {
-        let Some(rehearsal) = rehearsals.first() else { return Ok(Exit::Fine) };
-        let faults = self.faults_of(rehearsal, self.seed, kinds);
-        let run = rehearsal.run(self.seed, &faults, at_least_ms, true);
+    /// Returns the command that repeats a run.
+    fn command_for(&self, source: &Source, run: &Run) -> String {
+        let mut words = vec![source.command.clone(), format!("--seed {}", run.seed)];
+        words.extend(self.duration.map(|duration_ms| format!("--duration {duration_ms}ms")));
+        for fault in &run.faults {
+            words.push(format!("--{} {}", fault.kind.info().name, shell_word(&fault.argument())));
+        }
+        words.join(" ")
+    }
+
+    fn show_one(&self, source: &Source, clusters: &[SimulatedCluster], console: &mut Console) -> Result<Exit, Failure> {
+        let Some(cluster) = shape_of(self.seed, clusters) else { return Ok(Exit::Fine) };
+        self.check_targets(cluster)?;
+        let simulator = Simulator::new(cluster.clone(), Policy::default());
+        let run = self.run_seed(&simulator, self.seed, &self.kinds(), true);
         match self.format {
             Format::Human => {
-                Page::new(&run, console.color_out()).show(rehearsal.cluster(), self.verbose, console.out())?;
+                Page::new(&run, console.color_out()).show(cluster, self.verbose, console.out())?;
+                if run.violation.is_some() {
+                    writeln!(console.out(), "Run: {}", self.command_for(source, &run))?;
+                }
             }
             Format::Json => writeln!(console.out(), "{}", json_of(&run))?,
         }
@@ -252,146 +244,162 @@ impl Simulate {
 
     fn explore(
         &self,
-        rehearsals: &[Simulator],
+        source: &Source,
+        clusters: &[SimulatedCluster],
         runs: u64,
-        kinds: &BTreeSet<FaultKind>,
-        at_least_ms: u64,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
         let begun = Instant::now();
-        let next = AtomicU64::new(0);
-        let done = AtomicBool::new(false);
-        let broken: Mutex<Vec<(usize, Run)>> = Mutex::new(Vec::new());
-        let totals: Mutex<(u64, u64)> = Mutex::new((0, 0));
-        let interactive = console.is_interactive() && self.format == Format::Human;
-        std::thread::scope(|scope| {
-            let threads = std::thread::available_parallelism().map_or(1, usize::from);
-            let workers: Vec<_> = (0..threads)
-                .map(|_| {
-                    scope.spawn(|| {
-                        loop {
-                            let index = next.fetch_add(1, Ordering::Relaxed);
-                            if index >= runs {
-                                break;
-                            }
-                            let seed = self.from.saturating_add(index);
-                            let which = usize::try_from(seed % rehearsals.len().max(1) as u64).unwrap_or(0);
-                            let Some(rehearsal) = rehearsals.get(which) else { break };
-                            let faults = self.faults_of(rehearsal, seed, kinds);
-                            let run = rehearsal.run(seed, &faults, at_least_ms, false);
-                            if let Ok(mut totals) = totals.lock() {
-                                totals.0 += run.ended_ms;
-                                totals.1 += faults.len() as u64;
-                            }
-                            if run.violation.is_some()
-                                && let Ok(mut broken) = broken.lock()
-                            {
-                                broken.push((which, run));
-                            }
-                        }
-                    })
-                })
-                .collect();
-            if interactive {
-                scope.spawn(|| {
-                    while !done.load(Ordering::Relaxed) {
-                        std::thread::sleep(PROGRESS_EVERY);
-                        let so_far = next.load(Ordering::Relaxed).min(runs);
-                        let bad = broken.lock().map_or(0, |broken| broken.len());
-                        redraw(&format!("{so_far} of {runs} runs, {bad} failed"));
-                    }
-                    redraw("");
-                });
-            }
-            for worker in workers {
-                // The panic handler reports a panic of a run.
-                if let Err(panic) = worker.join() {
-                    done.store(true, Ordering::Relaxed);
-                    std::panic::resume_unwind(panic);
-                }
-            }
-            done.store(true, Ordering::Relaxed);
-        });
-        let mut broken = broken.into_inner().unwrap_or_default();
-        broken.sort_by_key(|(_, run)| run.seed);
-        let totals = totals.into_inner().unwrap_or_default();
-        let findings: Vec<Finding> = broken
-            .iter()
-            .take(MAX_SHOWN)
-            .filter_map(|(which, run)| {
-                let shortest = rehearsals.get(*which)?.shortest(run);
-                Some(Finding { run, shortest })
-            })
-            .collect();
-        let took = begun.elapsed();
+        let results = self.run_on_all_cores(source, runs, console.is_interactive() && self.format == Format::Human)?;
+        let finding = |run: &Run| {
+            let simulator = Simulator::new(shape_of(run.seed, clusters)?.clone(), Policy::default());
+            let at_least_ms = self.duration.unwrap_or(0);
+            let shortest = simulator.run(run.seed, &simulator.shortest(run, at_least_ms), at_least_ms, false);
+            Some(Finding { schedule: run.faults.clone(), command: self.command_for(source, &shortest), shortest })
+        };
+        let findings: Vec<Finding> = results.broken.values().take(MAX_SHOWN).filter_map(finding).collect();
         match self.format {
-            Format::Human => self.print_findings(&findings, broken.len(), runs, totals, took, console)?,
+            Format::Human => print_findings(&findings, &results, runs, begun.elapsed(), console)?,
             Format::Json => {
-                let found: Vec<serde_json::Value> = findings
-                    .iter()
-                    .map(|finding| {
-                        serde_json::json!({
-                            "seed": finding.run.seed,
-                            "breach": finding.run.violation,
-                            "schedule": flags(&finding.run.faults),
-                            "shortest": flags(&finding.shortest),
-                        })
-                    })
-                    .collect();
-                let all = serde_json::json!({ "runs": runs, "broken": broken.len(), "findings": found });
+                let findings: Vec<serde_json::Value> = findings.iter().map(Finding::to_json).collect();
+                let all = serde_json::json!({ "runs": runs, "broken": results.broken.len(), "findings": findings });
                 writeln!(console.out(), "{all:#}")?;
             }
         }
-        Ok(if broken.is_empty() { Exit::Fine } else { Exit::Problem })
+        Ok(if results.broken.is_empty() { Exit::Fine } else { Exit::Problem })
     }
 
-    fn print_findings(
-        &self,
-        findings: &[Finding<'_>],
-        broken: usize,
-        runs: u64,
-        (virtual_ms, faults): (u64, u64),
-        took: Duration,
-        console: &mut Console,
-    ) -> Result<(), Failure> {
-        let file = self.file.as_ref().map(|file| format!(" {}", files::display_path(file))).unwrap_or_default();
-        let out = console.out();
-        for finding in findings {
-            let Some(violation) = &finding.run.violation else { continue };
-            writeln!(
-                out,
-                "invariant {} violated with seed {} after {}",
-                violation.invariant,
-                finding.run.seed,
-                span(violation.at_ms)
-            )?;
-            writeln!(out, "  expected: never {}", violation.never)?;
-            writeln!(out, "  found:    {}", violation.what)?;
-            let flags = flags(&finding.shortest).join(" ");
-            writeln!(out, "  Run: kitc simulate{file} --seed {} {flags}\n", finding.run.seed)?;
-        }
-        if broken > findings.len() {
-            writeln!(out, "… and {} more seeds\n", broken - findings.len())?;
-        }
-        let hours = virtual_ms / 3_600_000;
-        writeln!(
-            out,
-            "{runs} runs with {faults} faults, {hours} hours of virtual time, in {:.1} s: {}",
-            took.as_secs_f64(),
-            match broken {
-                0 => "no invariant was violated, and all clusters recovered".to_owned(),
-                1 => "1 run violated an invariant".to_owned(),
-                many => format!("{many} runs violated an invariant"),
+    fn run_on_all_cores(&self, source: &Source, runs: u64, shows_progress: bool) -> Result<Results, Failure> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = usize::try_from(runs).map_or(cores, |runs| runs.min(cores));
+        // Threads that share a cluster wait for each other's reference counts, so each one gets its own.
+        let clusters_of_threads = (0..threads).map(|_| source.clusters()).collect::<Result<Vec<_>, _>>()?;
+        let kinds = self.kinds();
+        let started = AtomicU64::new(0);
+        let results = Mutex::new(Results::default());
+        let lock_results = || results.lock().unwrap_or_else(PoisonError::into_inner);
+        let work = |clusters: Vec<SimulatedCluster>| {
+            let simulator = |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
+            let simulators: Vec<_> = clusters.into_iter().map(simulator).collect();
+            loop {
+                let index = started.fetch_add(1, Ordering::Relaxed);
+                let seed = self.from.saturating_add(index);
+                let Some(simulator) = shape_of(seed, &simulators).filter(|_| index < runs) else { break };
+                let run = self.run_seed(simulator, seed, &kinds, false);
+                lock_results().add(run);
             }
-        )?;
-        Ok(())
+        };
+        std::thread::scope(|scope| {
+            let workers: Vec<_> =
+                clusters_of_threads.into_iter().map(|clusters| scope.spawn(|| work(clusters))).collect();
+            if shows_progress {
+                while !workers.iter().all(ScopedJoinHandle::is_finished) {
+                    std::thread::sleep(PROGRESS_EVERY);
+                    let so_far = started.load(Ordering::Relaxed).min(runs);
+                    redraw(&format!("{so_far} of {runs} runs, {} failed", lock_results().broken.len()));
+                }
+                redraw("");
+            }
+            for worker in workers {
+                // The panic handler reports a panic of a run.
+                worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            }
+        });
+        Ok(std::mem::take(&mut lock_results()))
     }
 }
 
-/// A run that violated an invariant, and the shortest schedule that reproduces it.
-struct Finding<'a> {
-    run: &'a Run,
-    shortest: Vec<Fault>,
+/// Source of the simulated clusters.
+struct Source {
+    /// Compiled file, or `None` for the built-in clusters.
+    graph: Option<Graph>,
+    /// Start of a command that simulates the same clusters.
+    command: String,
+}
+
+impl Source {
+    fn clusters(&self) -> Result<Vec<SimulatedCluster>, Failure> {
+        let clusters = match &self.graph {
+            Some(graph) => SimulatedCluster::new(graph.clone()).map(|cluster| vec![cluster]),
+            None => SimulatedCluster::shapes(),
+        };
+        clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))
+    }
+}
+
+/// Results of many runs.
+#[derive(Default)]
+struct Results {
+    virtual_ms: u64,
+    faults: usize,
+    /// Runs that violated an invariant, by seed.
+    broken: BTreeMap<u64, Run>,
+}
+
+impl Results {
+    fn add(&mut self, run: Run) {
+        self.virtual_ms += run.ended_ms;
+        self.faults += run.faults.len();
+        if run.violation.is_some() {
+            self.broken.insert(run.seed, run);
+        }
+    }
+}
+
+/// Schedule that violated an invariant.
+struct Finding {
+    schedule: Vec<Fault>,
+    /// Run with as few of these faults as possible that violates the same invariant.
+    shortest: Run,
+    /// Command that repeats `shortest`.
+    command: String,
+}
+
+impl Finding {
+    fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({
+            "seed": self.shortest.seed,
+            "breach": self.shortest.violation,
+            "schedule": flags(&self.schedule),
+            "shortest": flags(&self.shortest.faults),
+            "command": self.command,
+        })
+    }
+}
+
+fn print_findings(
+    findings: &[Finding],
+    results: &Results,
+    runs: u64,
+    took: Duration,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let out = console.out();
+    for Finding { shortest, command, .. } in findings {
+        let Some(violation) = &shortest.violation else { continue };
+        let (invariant, seed) = (violation.invariant, shortest.seed);
+        writeln!(out, "invariant {invariant} violated with seed {seed} after {}", span(violation.at_ms))?;
+        writeln!(out, "  expected: never {}", violation.never)?;
+        writeln!(out, "  found:    {}", violation.what)?;
+        writeln!(out, "  Run: {command}\n")?;
+    }
+    let broken = results.broken.len();
+    if broken > findings.len() {
+        writeln!(out, "… and {} more seeds\n", broken - findings.len())?;
+    }
+    writeln!(
+        out,
+        "{runs} runs with {} faults, {} hours of virtual time, in {:.1} s: {}",
+        results.faults,
+        results.virtual_ms / 3_600_000,
+        took.as_secs_f64(),
+        match broken {
+            0 => "no invariant was violated, and all clusters recovered".to_owned(),
+            1 => "1 run violated an invariant".to_owned(),
+            many => format!("{many} runs violated an invariant"),
+        }
+    )?;
+    Ok(())
 }
 
 /// Redraws the progress line. An error on standard error has nowhere to be reported.

@@ -115,7 +115,6 @@ impl<'a> Page<'a> {
         let census = &run.totals;
         match &run.violation {
             Some(violation) => {
-                let flags = flags(&run.faults).join(" ");
                 writeln!(
                     out,
                     "{} at {}: {}",
@@ -124,7 +123,6 @@ impl<'a> Page<'a> {
                     violation.what
                 )?;
                 writeln!(out, "Invariant {}: never {}", violation.invariant, violation.never)?;
-                writeln!(out, "Reproduce: --seed {} {flags}", run.seed)?;
             }
             None => {
                 let made = run.ended_ms.saturating_sub(run.faults_over_ms);

@@ -491,7 +491,7 @@ impl Executor {
         let mut observation = Observation {
             begun,
             leadership,
-            cluster_state: read,
+            cluster_state: read.map(|state| state.map(|state| state.map(Arc::new))),
             state_unreadable,
             inventory: None,
             swarm: None,

@@ -18,6 +18,7 @@ mod metadata;
 mod nvim;
 mod secrets;
 mod shell;
+mod simulate;
 mod tools;
 mod wrong;
 

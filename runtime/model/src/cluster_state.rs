@@ -27,6 +27,14 @@ pub struct Versioned<T> {
     pub value: T,
 }
 
+impl<T> Versioned<T> {
+    /// Converts the value, and keeps the version.
+    #[must_use]
+    pub fn map<U>(self, convert: impl FnOnce(T) -> U) -> Versioned<U> {
+        Versioned { version: self.version, value: convert(self.value) }
+    }
+}
+
 /// Cluster state. It is never deleted: on a formed cluster, a missing one is lost.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -469,7 +477,7 @@ impl ClusterState {
     #[must_use]
     pub fn differs_only_in_tickets(&self, other: &Self) -> bool {
         let without = |state: &Self| Self { redeemed: BTreeMap::new(), tokens_used: BTreeSet::new(), ..state.clone() };
-        without(self) == without(other)
+        self.epoch == other.epoch && without(self) == without(other)
     }
 
     /// Returns all referenced revisions. They must not be deleted.

@@ -29,7 +29,7 @@ pub struct Observation {
     /// Leadership, as reported by the local Docker Engine.
     pub leadership: Leadership,
     /// Cluster state, or `Ok(None)` if the store has none.
-    pub cluster_state: Result<Option<Versioned<ClusterState>>, StoreError>,
+    pub cluster_state: Result<Option<Versioned<Arc<ClusterState>>>, StoreError>,
     /// Error of a cluster state that this version cannot parse.
     pub state_unreadable: Option<StateError>,
     /// Machines and volumes, in a full observation.

@@ -1,41 +1,43 @@
 //! Identifiers. The ID of a machine is not its identity: that is the member in its ownership tags.
 
 use std::fmt;
-use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+
+use crate::text::Text;
 
 macro_rules! text_id {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(transparent)]
-        pub struct $name(Arc<str>);
+        pub struct $name(Text);
 
         impl $name {
             /// Creates an identifier.
             #[must_use]
-            pub fn new(text: impl Into<Arc<str>>) -> Self {
-                Self(text.into())
+            pub fn new(text: impl Into<String>) -> Self {
+                Self(Text::new(text.into()))
             }
 
             /// Returns the text.
             #[must_use]
+            #[inline]
             pub fn as_str(&self) -> &str {
-                &self.0
+                self.0.as_str()
             }
         }
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(&self.0)
+                f.pad(self.as_str())
             }
         }
 
         impl From<&str> for $name {
             fn from(text: &str) -> Self {
-                Self(text.into())
+                Self::new(text)
             }
         }
     };
@@ -82,7 +84,7 @@ impl RevisionId {
     /// Returns the first digits, for messages.
     #[must_use]
     pub fn short(&self) -> &str {
-        let digits = self.0.strip_prefix("sha256:").unwrap_or(&self.0);
+        let digits = self.as_str().strip_prefix("sha256:").unwrap_or(self.as_str());
         digits.get(..12).unwrap_or(digits)
     }
 }
@@ -124,7 +126,8 @@ fn digest(parts: &[&[u8]]) -> String {
         hasher.update((part.len() as u64).to_be_bytes());
         hasher.update(part);
     }
-    hasher.finalize().iter().take(16).map(|byte| format!("{byte:02x}")).collect()
+    let first_half = hasher.finalize().iter().take(16).fold(0, |number, byte| number << 8 | u128::from(*byte));
+    format!("{first_half:032x}")
 }
 
 impl Token {
@@ -185,19 +188,32 @@ impl Address {
     /// Returns the address of a slot, counted from 1.
     #[must_use]
     pub fn of_slot(group: &str, slot: u32) -> Self {
-        Self::new(format!("{group}.{slot}"))
+        let number = slot.to_string();
+        let mut text = String::with_capacity(group.len() + 1 + number.len());
+        text.extend([group, ".", &number]);
+        Self::new(text)
+    }
+
+    /// Returns the parts before and after the last dot.
+    #[inline]
+    fn split(&self) -> Option<(&str, &str)> {
+        // For short texts, this is several times faster than `rsplit_once`.
+        let text = self.as_str();
+        let dot = text.bytes().rposition(|byte| byte == b'.')?;
+        Some((&text[..dot], &text[dot + 1..]))
     }
 
     /// Returns the group: the part before the last dot, or everything without one.
     #[must_use]
+    #[inline]
     pub fn group(&self) -> &str {
-        self.0.rsplit_once('.').map_or(&*self.0, |(group, _)| group)
+        self.split().map_or(self.as_str(), |(group, _)| group)
     }
 
     /// Returns the ID of the member or the number of the slot.
     #[must_use]
     pub fn within_group(&self) -> Option<&str> {
-        self.0.rsplit_once('.').map(|(_, id)| id)
+        self.split().map(|(_, id)| id)
     }
 
     /// Returns the address of a member's data volume: `database.db/data`.
@@ -209,7 +225,7 @@ impl Address {
     /// Returns the member, if this is the address of its data volume.
     #[must_use]
     pub fn owner(&self) -> Option<Self> {
-        self.0.strip_suffix(DATA_VOLUME).map(Self::from)
+        self.as_str().strip_suffix(DATA_VOLUME).map(Self::from)
     }
 
     /// Returns the number of a slot.

@@ -18,6 +18,7 @@ mod policy;
 mod spec;
 mod store;
 mod swarm;
+mod text;
 mod ticket;
 mod traits;
 mod wording;

@@ -16,7 +16,9 @@ pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
     let identified = |node: &Node| {
         let (address, generation) = match node.labels.get(MEMBER_LABEL) {
             Some(member) => {
-                let member = Address::from(member.as_str());
+                // The claim usually has the same address, which saves an allocation.
+                let claimed = node.claim.as_ref().map(|claim| &claim.address).filter(|it| it.as_str() == member);
+                let member = claimed.cloned().unwrap_or_else(|| Address::from(member.as_str()));
                 let generation = machines.generation_of_recorded(node, &member);
                 (Some(member), generation)
             }
@@ -118,7 +120,7 @@ mod tests {
             state,
             manager: None,
             running_tasks: 0,
-            labels: BTreeMap::new(),
+            labels: std::sync::Arc::default(),
             version: 1,
         }
     }
@@ -163,7 +165,7 @@ mod tests {
     fn recorded_node_needs_no_engine_labels() {
         let recorded = |member: &str, ip, state| {
             let mut node = node(None, ip, state);
-            node.labels.insert(MEMBER_LABEL.to_owned(), member.to_owned());
+            std::sync::Arc::make_mut(&mut node.labels).insert(MEMBER_LABEL.to_owned(), member.to_owned());
             identity(node)
         };
         let leader = recorded("managers.m2", None, NodeState::Ready);
@@ -182,7 +184,7 @@ mod tests {
     #[test]
     fn recorded_node_belongs_to_its_member() {
         let recorded = |mut node: Node| {
-            node.labels.insert(MEMBER_LABEL.to_owned(), "managers.m2".to_owned());
+            std::sync::Arc::make_mut(&mut node.labels).insert(MEMBER_LABEL.to_owned(), "managers.m2".to_owned());
             node
         };
         let unlabelled = recorded(node(None, Some(M2), NodeState::Ready));

@@ -384,7 +384,7 @@ mod tests {
             state: NodeState::Down,
             manager: voter.then_some(ManagerStatus { leader: false, reachability: Reachability::Unreachable }),
             running_tasks: 0,
-            labels: Default::default(),
+            labels: std::sync::Arc::default(),
             version: 1,
         }
     }

@@ -10,7 +10,9 @@ use kit_model::{
 
 /// One observation, grouped by address.
 pub(crate) struct ObservedState<'a> {
-    spec: &'a Spec,
+    pub(crate) spec: &'a Spec,
+    pub(crate) inventory: &'a Inventory,
+    pub(crate) swarm: &'a SwarmView,
     members: BTreeMap<&'a Address, ObservedMember<'a>>,
     nothing: ObservedMember<'a>,
     /// Observed members and slots that the revision does not have, in order of address.
@@ -51,7 +53,7 @@ impl<'a> ObservedState<'a> {
             members.entry(address).or_default().service = Some(report);
         }
         let removed = members.keys().copied().filter(|address| spec.content_of(address).is_none()).collect();
-        Self { spec, members, nothing: ObservedMember::default(), removed }
+        Self { spec, inventory, swarm, members, nothing: ObservedMember::default(), removed }
     }
 
     pub(crate) fn member(&self, address: &Address) -> &ObservedMember<'a> {

@@ -26,6 +26,7 @@ mod removal;
 mod service;
 mod state_update;
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -63,15 +64,15 @@ struct PlanInput<'a> {
     policy: &'a Policy,
     me: &'a Address,
     now: Now,
-    observed: ObservedState<'a>,
+    observed: &'a ObservedState<'a>,
     voters: Voters,
-    /// IP addresses of all members.
-    pinned_ips: Arc<BTreeSet<IpAddr>>,
+    /// IP addresses of all members, once they are needed.
+    pinned_ips: OnceCell<Arc<BTreeSet<IpAddr>>>,
     /// Number of machines in each group, with requested ones.
     group_sizes: BTreeMap<&'a str, usize>,
-    /// Configuration of managers and workers without a group in the revision.
-    removed_managers: GroupSpec,
-    removed_workers: GroupSpec,
+    /// Configuration of managers and workers without a group in the revision, once it is needed.
+    removed_managers: OnceCell<GroupSpec>,
+    removed_workers: OnceCell<GroupSpec>,
 }
 
 /// Plan under construction.
@@ -108,7 +109,28 @@ pub fn plan(
     me: &ControllerIdentity,
     now: Now,
 ) -> Plan {
-    let waits = |reason| Plan { blocked: vec![BlockedCondition { address: None, reason }], ..Plan::default() };
+    let Some(spec) = specs.committed(state) else {
+        return waits(Condition::RevisionUnreadable { why: format!("{} is not loaded", state.revision) });
+    };
+    plan_observed(specs, &ObservedState::new(&spec, inventory, swarm), state, reconcile_state, policy, me, now)
+}
+
+/// Returns a plan in which the whole cluster waits.
+fn waits(reason: Condition) -> Plan {
+    Plan { blocked: vec![BlockedCondition { address: None, reason }], ..Plan::default() }
+}
+
+/// [`plan`] for an observation that is already grouped by the committed revision.
+pub(crate) fn plan_observed(
+    specs: &Specs,
+    observed: &ObservedState<'_>,
+    state: &ClusterState,
+    reconcile_state: &ReconcileState,
+    policy: &Policy,
+    me: &ControllerIdentity,
+    now: Now,
+) -> Plan {
+    let ObservedState { spec, inventory, swarm, .. } = *observed;
     if state.destroying {
         let machine = inventory.machines_of(&me.member).find(|machine| machine.state == MachineState::Running);
         return match machine.and_then(|machine| restarted(state, machine)) {
@@ -120,10 +142,6 @@ pub fn plan(
         return waits(Condition::Paused { why: why.clone() });
     }
     let specs = &specs.scaled(state);
-    let Some(spec) = specs.get(&state.revision) else {
-        return waits(Condition::RevisionUnreadable { why: format!("{} is not loaded", state.revision) });
-    };
-    let observed = ObservedState::new(spec, inventory, swarm);
     let input = PlanInput {
         specs,
         spec,
@@ -134,12 +152,12 @@ pub fn plan(
         policy,
         me: &me.member,
         now,
-        group_sizes: groups::group_sizes(inventory, reconcile_state, &observed),
+        group_sizes: groups::group_sizes(inventory, reconcile_state, observed),
         observed,
         voters: Voters::of(swarm),
-        pinned_ips: spec.pinned_ips(),
-        removed_managers: removal::group_without_spec(Role::Manager),
-        removed_workers: removal::group_without_spec(Role::Worker),
+        pinned_ips: OnceCell::new(),
+        removed_managers: OnceCell::new(),
+        removed_workers: OnceCell::new(),
     };
     let mut planner = Planner::new(&input);
     if !input.is_formed() {
@@ -182,10 +200,14 @@ impl PlanInput<'_> {
         }
     }
 
+    fn pinned_ips(&self) -> &Arc<BTreeSet<IpAddr>> {
+        self.pinned_ips.get_or_init(|| self.spec.pinned_ips())
+    }
+
     /// True if a machine uses the IP address of another member.
     fn uses_ip_of_another(&self, machine: &Machine) -> bool {
         let own = self.spec.members.get(&machine.ownership.address).and_then(|member| member.ip);
-        machine.ip.is_some_and(|ip| own != Some(ip) && self.pinned_ips.contains(&ip))
+        machine.ip.is_some_and(|ip| own != Some(ip) && self.pinned_ips().contains(&ip))
     }
 
     /// True if the member has been healthy for long enough to disrupt another one.

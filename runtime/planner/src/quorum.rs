@@ -139,7 +139,7 @@ mod tests {
             state,
             manager: Some(ManagerStatus { leader: false, reachability }),
             running_tasks: 0,
-            labels: BTreeMap::new(),
+            labels: std::sync::Arc::default(),
             version: 1,
         }
     }

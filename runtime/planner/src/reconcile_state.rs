@@ -136,6 +136,18 @@ impl ReconcileState {
         now: Now,
         policy: &Policy,
     ) {
+        self.update_timers(&ObservedState::new(spec, inventory, swarm), state, now, policy);
+    }
+
+    /// [`Self::observe`] for an observation that is already grouped.
+    pub(crate) fn update_timers(
+        &mut self,
+        observed: &ObservedState<'_>,
+        state: &ClusterState,
+        now: Now,
+        policy: &Policy,
+    ) {
+        let ObservedState { spec, inventory, swarm, .. } = *observed;
         self.observe_leader(swarm, now);
         self.observe_reboots(state, now);
         self.observed_ms = Some(now.boot_ms);
@@ -153,12 +165,11 @@ impl ReconcileState {
             ..Self::default()
         };
         let seen = Observation { before, inventory, state, now, policy };
-        let observed = ObservedState::new(spec, inventory, swarm);
         for group in spec.groups.values() {
             for address in group.addresses() {
                 self.observe_member(&seen, &address, group.role, spec.has_volume(&address), observed.member(&address));
                 if group.role == Role::Manager {
-                    self.observe_health(&seen, &address, &observed);
+                    self.observe_health(&seen, &address, observed);
                 }
             }
         }
@@ -169,7 +180,7 @@ impl ReconcileState {
         }
         let watched: BTreeSet<&Address> = state.operations.keys().chain(state.failures.keys()).collect();
         for address in watched {
-            self.observe_health(&seen, address, &observed);
+            self.observe_health(&seen, address, observed);
             if spec.content_of(address).is_none() {
                 self.observe_member(&seen, address, Role::Plain, false, observed.member(address));
             }
@@ -185,7 +196,7 @@ impl ReconcileState {
                 self.draining.insert(node.id.clone(), since);
             }
         }
-        self.confirm_requests(&observed, state, now, policy);
+        self.confirm_requests(observed, state, now, policy);
     }
 
     /// Stores the boot reports of machines.

@@ -19,9 +19,9 @@ use self::quorum_recovery::QuorumLoss;
 pub use self::status::{ControllerRole, GroupStatus, MemberStatus, Status};
 use crate::identity::identify_nodes;
 use crate::lease_guard::LeaseGuard;
-use crate::observed::ObservedState;
 use crate::observed::Specs;
-use crate::plan::{plan, service_reports};
+use crate::observed::{ObservedMember, ObservedState};
+use crate::plan::{plan_observed, service_reports};
 use crate::reconcile_state::ReconcileState;
 
 /// State machine of one controller.
@@ -432,7 +432,7 @@ impl Reconciler {
         // A redeemed join ticket opens no lease. Otherwise many joins would delay the leader again and again.
         let same = self.last_state.as_ref().filter(|known| known.state.value.differs_only_in_tickets(&state.value));
         let first_ms = same.map_or(now.boot_ms, |known| known.first_ms);
-        self.last_state.replace(SeenState { state: state.clone(), first_ms })
+        self.last_state.replace(SeenState { state: state.clone().map(Arc::unwrap_or_clone), first_ms })
     }
 
     fn stand_down(&mut self, role: ControllerRole) {
@@ -451,7 +451,9 @@ impl Reconciler {
             Ok(Some(state)) => {
                 let mut state = state.clone();
                 // A write without an answer may still be committed, with the generations of its epoch.
-                state.value.epoch = state.value.epoch.max(self.tried_epoch);
+                if state.value.epoch < self.tried_epoch {
+                    Arc::make_mut(&mut state.value).epoch = self.tried_epoch;
+                }
                 state
             }
         };
@@ -506,7 +508,7 @@ impl Reconciler {
     fn plan(
         &mut self,
         seen: &Observation,
-        state: Versioned<ClusterState>,
+        state: Versioned<Arc<ClusterState>>,
         inventory: &Inventory,
         swarm: &SwarmView,
         now: Now,
@@ -515,9 +517,10 @@ impl Reconciler {
         let Some(spec) = self.specs.committed(&state.value) else { return };
         let timers = self.reconcile_state.get_or_insert_with(|| ReconcileState::new(now));
         timers.record_boot_reports(&seen.boot_reports);
-        timers.observe(&spec, inventory, swarm, &state.value, now, &self.policy);
+        let observed = ObservedState::new(&spec, inventory, swarm);
+        timers.update_timers(&observed, &state.value, now, &self.policy);
         let (specs, me) = (&self.specs, &self.identity);
-        let planned = plan(specs, inventory, swarm, &state.value, timers, &self.policy, me, now);
+        let planned = plan_observed(specs, &observed, &state.value, timers, &self.policy, me, now);
         self.report_conditions(planned.blocked.clone(), now, out);
         self.commit_and_lease(state, planned, now, out);
     }
@@ -526,13 +529,13 @@ impl Reconciler {
     fn note_dead_managers(&mut self) {
         let (Some(inventory), Some(seen)) = (&self.last.inventory, &self.last_state) else { return };
         let Some(spec) = self.specs.get(&seen.state.value.revision) else { return };
-        let swarm = SwarmView::default();
-        let observed = ObservedState::new(spec, inventory, &swarm);
         for address in spec.manager_group().into_iter().flat_map(|group| &group.members) {
-            let member = observed.member(address);
-            if member.live().next().is_some() {
+            if inventory.machines_of(address).any(|machine| !machine.state.is_terminal()) {
                 self.dead.remove(address);
-            } else if let Some(dead) = member.dead() {
+                continue;
+            }
+            let member = ObservedMember { machines: inventory.machines_of(address).collect(), ..Default::default() };
+            if let Some(dead) = member.dead() {
                 self.dead.insert(address.clone(), dead.clone());
             }
         }
@@ -659,7 +662,7 @@ fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
 /// From a plan to its results: commits the cluster state, sends the requests under its lease, and handles their answers.
 impl Reconciler {
     /// Commits the changes of a plan. Without requests and changes, nothing is written.
-    fn commit_and_lease(&mut self, state: Versioned<ClusterState>, plan: Plan, now: Now, out: &mut Vec<Effect>) {
+    fn commit_and_lease(&mut self, state: Versioned<Arc<ClusterState>>, plan: Plan, now: Now, out: &mut Vec<Effect>) {
         let Versioned { version, value: state } = state;
         let is_busy = !state.operations.is_empty() || !state.batches.is_empty();
         let changes = plan.cluster_state.is_some();
@@ -674,12 +677,13 @@ impl Reconciler {
         } else {
             AfterCommit::Nothing
         };
-        let mut next = plan.cluster_state.clone().unwrap_or_else(|| Box::new(state.clone()));
+        let changed_state = plan.cluster_state.clone();
         self.last.plan = plan;
         if then == AfterCommit::Nothing && !changes && !self.closes_lease(&state, is_busy, now) {
             self.observe_in(if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms }, now);
             return;
         }
+        let mut next = changed_state.unwrap_or_else(|| Box::new(ClusterState::clone(&state)));
         let sends = matches!(then, AfterCommit::Send(_));
         let epoch = state.epoch;
         let starts = next.operations.values().any(|operation| operation.generation.0 > epoch.0)

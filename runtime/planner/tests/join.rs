@@ -54,7 +54,7 @@ fn node(address: &str, generation: u64) -> Node {
         state: NodeState::Ready,
         manager: None,
         running_tasks: 0,
-        labels: Default::default(),
+        labels: Arc::default(),
         version: 1,
     }
 }
@@ -358,7 +358,7 @@ fn acts(controller: &mut Reconciler, it: &Cluster, version: u64, from_ms: u64, u
                             leadership: Leadership::Leader,
                             cluster_state: Ok(Some(Versioned {
                                 version: StateVersion(version),
-                                value: it.state.clone(),
+                                value: Arc::new(it.state.clone()),
                             })),
                             state_unreadable: None,
                             inventory: full.then(|| Ok(Arc::new(it.inventory.clone()))),

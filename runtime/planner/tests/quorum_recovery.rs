@@ -113,9 +113,10 @@ impl Recovery {
             let mut inventory = self.cluster.inventory.clone();
             inventory.at = at(second);
             let cluster_state = match leadership {
-                Leadership::Follower(_) | Leadership::Leader => {
-                    Ok(Some(Versioned { version: StateVersion(self.version), value: self.cluster.state.clone() }))
-                }
+                Leadership::Follower(_) | Leadership::Leader => Ok(Some(Versioned {
+                    version: StateVersion(self.version),
+                    value: self.cluster.state.clone().into(),
+                })),
                 _ => Err(StoreError::Unavailable("no leader".to_owned())),
             };
             let seen = Observation {

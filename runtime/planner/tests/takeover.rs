@@ -37,7 +37,7 @@ fn acts(lease: LeaseState, observed_ms: u64, read_ms: u64) -> bool {
         let observation = Observation {
             begun: at(begun_ms),
             leadership: leadership.clone(),
-            cluster_state: Ok(Some(state.clone())),
+            cluster_state: Ok(Some(state.clone().map(Arc::new))),
             state_unreadable: None,
             inventory: Some(Ok(Arc::new(Inventory { complete: true, strong: true, ..Inventory::default() }))),
             swarm: Some(Ok(Arc::new(SwarmView::default()))),

@@ -1,4 +1,4 @@
-//! Runs random schedules on both cores and prints broken invariants: `explore [RUNS] [FIRST_SEED]`. One run also prints its timeline.
+//! Runs random schedules on all cores and prints broken invariants: `explore [RUNS] [FIRST_SEED]`. One run also prints its timeline.
 
 #![allow(
     clippy::print_stdout,
@@ -12,13 +12,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kit_model::Policy;
-use kit_simulator::{FAULTS, FaultKind, Run, SimulatedCluster, Simulator};
-
-/// Managers, workers and members of a stateful service of the clusters.
-const SHAPES: [(u32, u32, u32); 6] = [(3, 1, 0), (5, 0, 0), (3, 4, 0), (5, 6, 0), (3, 0, 0), (3, 1, 5)];
-
-/// Managers and workers of the clusters of hosts.
-const HOSTS: [(u32, u32); 2] = [(3, 2), (5, 3)];
+use kit_simulator::{FAULTS, FaultKind, Run, SimulatedCluster, Simulator, shape_of};
 
 /// Number of runs for each invariant that are reduced to the shortest schedule.
 const MAX_SHOWN: u64 = 4;
@@ -28,26 +22,24 @@ fn main() {
     let runs = numbers.first().copied().unwrap_or(1_000);
     let first = numbers.get(1).copied().unwrap_or(1);
     let kinds: BTreeSet<FaultKind> = FAULTS.iter().map(|info| info.kind).collect();
-    let clusters = SHAPES.map(|(managers, workers, members)| {
-        let cluster = SimulatedCluster::of_size(managers, workers).expect("a cluster");
-        if members > 0 { cluster.with_service(members).expect("a cluster") } else { cluster }
-    });
-    let hosts = HOSTS.map(|(managers, workers)| SimulatedCluster::of_hosts(managers, workers).expect("a cluster"));
-    let simulators: Vec<Simulator> =
-        clusters.into_iter().chain(hosts).map(|cluster| Simulator::new(cluster, Policy::default())).collect();
+    let create_simulators = || {
+        let clusters = SimulatedCluster::shapes().expect("clusters").into_iter();
+        clusters.map(|cluster| Simulator::new(cluster, Policy::default())).collect::<Vec<_>>()
+    };
     let started = std::time::Instant::now();
     let next = AtomicU64::new(first);
     let broken: Mutex<BTreeMap<u64, Run>> = Mutex::new(BTreeMap::new());
-    let simulator_of = |seed: u64| &simulators[usize::try_from(seed).expect("a seed") % simulators.len()];
     std::thread::scope(|scope| {
-        for _ in 0..2 {
+        for _ in 0..std::thread::available_parallelism().map_or(1, usize::from) {
             scope.spawn(|| {
+                // Threads that share a cluster wait for each other's reference counts.
+                let simulators = create_simulators();
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if seed >= first + runs {
                         break;
                     }
-                    let simulator = simulator_of(seed);
+                    let simulator = shape_of(seed, &simulators).expect("a cluster");
                     let run = simulator.run(seed, &simulator.schedule(seed, &kinds), 0, false);
                     if run.violation.is_some() {
                         broken.lock().expect("no panic").insert(seed, run);
@@ -58,13 +50,15 @@ fn main() {
     });
     let seconds = started.elapsed().as_secs();
     let broken = broken.into_inner().expect("no panic");
+    let simulators = create_simulators();
+    let simulator_of = |seed: u64| shape_of(seed, &simulators).expect("a cluster");
     let mut shown: BTreeMap<&str, u64> = BTreeMap::new();
     for (seed, run) in &broken {
         let violation = run.violation.as_ref().expect("a breach");
         let count = shown.entry(violation.invariant).or_default();
         *count += 1;
         if *count <= MAX_SHOWN {
-            let shortest = simulator_of(*seed).shortest(run);
+            let shortest = simulator_of(*seed).shortest(run, 0);
             let flags: Vec<String> = shortest.iter().map(ToString::to_string).collect();
             println!("seed {seed} at {} ms: {violation}\n    {}", violation.at_ms, flags.join(" "));
             if runs == 1 {

@@ -18,6 +18,12 @@ pub const MAX_MACHINES: usize = 10_000;
 /// Maximum number of machines for which all slots are checked in each listing.
 const MAX_WATCHED: usize = 100;
 
+/// Managers, workers, and members of a stateful service in [`SimulatedCluster::shapes`].
+const SHAPES: [(u32, u32, u32); 6] = [(3, 1, 0), (5, 0, 0), (3, 4, 0), (5, 6, 0), (3, 0, 0), (3, 1, 5)];
+
+/// Managers and workers of the shapes with hosts.
+const HOSTS: [(u32, u32); 2] = [(3, 2), (5, 3)];
+
 /// Member that an operator adds at the IP address of a worker without a name.
 const ADDED_MEMBER: &str = "added.a1";
 
@@ -115,6 +121,19 @@ impl SimulatedCluster {
         }
         cluster.watched = watched.into();
         Ok(cluster)
+    }
+
+    /// Creates one cluster of each shape, for random schedules without a file. [`shape_of`] selects one.
+    ///
+    /// # Errors
+    /// When the runtime cannot apply one of them.
+    pub fn shapes() -> Result<Vec<Self>, SimulatedClusterError> {
+        let cluster = |&(managers, workers, members): &(u32, u32, u32)| {
+            let cluster = Self::of_size(managers, workers)?;
+            if members > 0 { cluster.with_service(members) } else { Ok(cluster) }
+        };
+        let hosts = HOSTS.iter().map(|&(managers, workers)| Self::of_hosts(managers, workers));
+        SHAPES.iter().map(cluster).chain(hosts).collect()
     }
 
     /// Creates a cluster with this number of managers and workers.
@@ -335,6 +354,12 @@ impl SimulatedCluster {
     pub(crate) fn can_scale(&self) -> bool {
         self.spec.groups.values().any(|group| group.members.is_empty() && group.role != Role::Manager)
     }
+}
+
+/// Returns the one of several clusters or simulators that runs `seed`, or `None` if there are none.
+#[must_use]
+pub fn shape_of<T>(seed: u64, shapes: &[T]) -> Option<&T> {
+    shapes.get(usize::try_from(seed.checked_rem(shapes.len() as u64)?).ok()?)
 }
 
 /// Number of workers after `times` changes: two more, one less, none, and the original number again.

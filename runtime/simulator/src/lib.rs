@@ -9,7 +9,7 @@ mod run;
 mod schedule;
 mod simulation;
 
-pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError};
+pub use cluster::{MAX_MACHINES, SimulatedCluster, SimulatedClusterError, shape_of};
 pub use fault::{FAULTS, Fault, FaultError, FaultInfo, FaultKind, MAX_FAULT_MS, Origin, Shape, Target, parse_time};
 pub use invariants::{INVARIANTS, Invariant, InvariantViolation};
 pub use run::{CONVERGENCE_BOUND_MS, Line, Recovery, Run, Simulator, TimelineActor, Totals};

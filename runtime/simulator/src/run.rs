@@ -197,12 +197,12 @@ impl Simulator {
         run
     }
 
-    /// Returns the shortest schedule that breaks the same invariant as `run`.
+    /// Returns the shortest schedule that breaks the same invariant as `run`, which lasted `at_least_ms`.
     #[must_use]
-    pub fn shortest(&self, run: &Run) -> Vec<Fault> {
+    pub fn shortest(&self, run: &Run, at_least_ms: u64) -> Vec<Fault> {
         let Some(violation) = &run.violation else { return run.faults.clone() };
         shrink(&run.faults, |faults| {
-            let again = self.run(run.seed, faults, 0, false).violation;
+            let again = self.run(run.seed, faults, at_least_ms, false).violation;
             again.is_some_and(|again| again.invariant == violation.invariant)
         })
     }

@@ -417,7 +417,7 @@ fn node(address: &str) -> Node {
         state: NodeState::Ready,
         manager: None,
         running_tasks: 0,
-        labels: BTreeMap::new(),
+        labels: std::sync::Arc::default(),
         version: 1,
     }
 }

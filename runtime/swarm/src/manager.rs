@@ -494,7 +494,7 @@ fn node_of(node: models::Node, uid: &ClusterUid) -> Result<Node, String> {
         },
     });
     let version = node.version.and_then(|version| version.index).ok_or_else(|| without("version"))?;
-    let labels = spec.labels.unwrap_or_default().into_iter().collect();
+    let labels = std::sync::Arc::new(spec.labels.unwrap_or_default().into_iter().collect());
     let id = NodeId::new(id);
     Ok(Node {
         id,

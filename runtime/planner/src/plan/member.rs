@@ -245,7 +245,7 @@ impl<'s> Planner<'s> {
 
     /// Requests a machine. It may get any free IP address that no member of the current revision owns.
     pub(super) fn send_creation(&mut self, address: &Address, request: MachineRequest, why: String) -> StepResult {
-        let request = MachineRequest { reserved_ips: Arc::clone(&self.input.pinned_ips), ..request };
+        let request = MachineRequest { reserved_ips: Arc::clone(self.input.pinned_ips()), ..request };
         self.add_step(address, Action::CreateMachine(Arc::new(request)), why)
     }
 
@@ -699,21 +699,31 @@ fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BT
         Availability::Drain => node.labels.contains_key(NO_TASKS),
         Availability::Active | Availability::Pause => !group.tasks,
     };
-    let mut labels = node.labels.clone();
+    let own_names = Vec::from_iter(group.labels.keys().map(String::as_str)).join(",");
+    let reserved = [
+        (OWN_LABELS, (!group.labels.is_empty()).then_some(own_names.as_str())),
+        (NO_TASKS, is_marked.then_some("true")),
+    ];
+    // Thousands of slots would need as many writes, so their engine labels suffice as long as they are there.
+    let needs_record = (address.slot().is_none() || !node.claims(address)) && !node.is_recorded_as(address);
+    let has_label = |(name, value): &(&str, Option<&str>)| node.labels.get(*name).map(String::as_str) == *value;
+    if !needs_record && reserved.iter().all(has_label) && has_labels_of(group, node) {
+        return None;
+    }
+    let mut labels = BTreeMap::clone(&node.labels);
     for name in labels.remove(OWN_LABELS).iter().flat_map(|names| names.split(',')) {
         labels.remove(name);
     }
     labels.extend(group.labels.clone());
     if !group.labels.is_empty() {
-        labels.insert(OWN_LABELS.to_owned(), Vec::from_iter(group.labels.keys().map(String::as_str)).join(","));
+        labels.insert(OWN_LABELS.to_owned(), own_names);
     }
-    // Thousands of slots would need as many writes, so their engine labels suffice as long as they are there.
-    if address.slot().is_none() || !node.claims(address) {
+    if needs_record {
         labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
     }
     labels.remove(NO_TASKS);
     labels.extend(is_marked.then(|| (NO_TASKS.to_owned(), "true".to_owned())));
-    (labels != node.labels).then_some(labels)
+    (labels != *node.labels).then_some(labels)
 }
 
 /// Returns the availability of a node if Kit controls it and it must change.

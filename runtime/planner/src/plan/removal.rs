@@ -128,7 +128,11 @@ impl<'s> Planner<'s> {
     /// Plans the next step of the removal of one member or slot.
     fn remove_member(&mut self, address: &'s Address, is_manager: bool, successor: Option<&Address>) -> StepResult {
         let input = self.input;
-        let removed = if is_manager { &input.removed_managers } else { &input.removed_workers };
+        let removed = if is_manager {
+            input.removed_managers.get_or_init(|| group_without_spec(Role::Manager))
+        } else {
+            input.removed_workers.get_or_init(|| group_without_spec(Role::Worker))
+        };
         let group = input.spec.groups.get(address.group()).unwrap_or(removed);
         let it = MemberContext::new(input, group, address);
         if let Err(condition) = self.has_left_service(&it) {
@@ -203,7 +207,7 @@ impl<'s> Planner<'s> {
         let (node, version) = (voter.id.clone(), voter.version);
         if voter.role == NodeRole::Manager && !voter.is_recorded_as(address) {
             // The member may be added again before its node is removed, and only recorded nodes are promoted.
-            let mut labels = voter.labels.clone();
+            let mut labels = BTreeMap::clone(&voter.labels);
             labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
             let action = Action::SetLabels { node, version, labels };
             return self.add_step(address, action, "set the member of this node in the Swarm");
@@ -246,7 +250,7 @@ impl<'s> Planner<'s> {
 }
 
 /// Returns the configuration for members of a group that no longer exists.
-pub(super) fn group_without_spec(role: Role) -> GroupSpec {
+fn group_without_spec(role: Role) -> GroupSpec {
     GroupSpec {
         name: String::new(),
         role,

@@ -72,6 +72,9 @@ fn next_removal(
     services: &BTreeMap<Address, ServiceReport>,
 ) -> Option<Removal> {
     let members = state.services.get(&group.name)?;
+    if members.keys().all(|id| group.members.iter().any(|address| address.within_group() == Some(id))) {
+        return None;
+    }
     let is_healthy = |address: &Address| services.get(address).is_some_and(|report| report.failure.is_none());
     let has_joined = |address: &&Address| {
         let member = address.within_group().and_then(|id| members.get(id));

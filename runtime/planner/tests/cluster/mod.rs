@@ -661,7 +661,7 @@ fn node(id: &str, address: &Address, generation: u64, voter: bool) -> Node {
         state: NodeState::Ready,
         manager: voter.then_some(ManagerStatus { leader: leads, reachability: Reachability::Reachable }),
         running_tasks: 0,
-        labels: record.into_iter().collect(),
+        labels: Arc::new(record.into_iter().collect()),
         version: 7,
     }
 }
@@ -687,13 +687,13 @@ fn change_node(node: &mut Node, word: &str) {
         }
         "unlabelled" => node.claim = None,
         "demoting" => node.role = NodeRole::Worker,
-        "unrecorded" => drop(node.labels.remove(MEMBER_LABEL)),
+        "unrecorded" => drop(Arc::make_mut(&mut node.labels).remove(MEMBER_LABEL)),
         "drained" => node.availability = Availability::Drain,
         "labelled" => {
             let labels = [("kit.labels", "disk"), ("disk", "ssd"), ("by-hand", "yes")];
-            node.labels.extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
+            Arc::make_mut(&mut node.labels).extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
         }
-        "marked" => drop(node.labels.insert("kit.no-tasks".to_owned(), "true".to_owned())),
+        "marked" => drop(Arc::make_mut(&mut node.labels).insert("kit.no-tasks".to_owned(), "true".to_owned())),
         "busy" => node.running_tasks = 3,
         _ => {}
     }

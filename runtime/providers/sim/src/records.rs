@@ -248,6 +248,12 @@ impl SimMachine {
         BootId::new(format!("{}-boot-{}", self.id, self.boots))
     }
 
+    /// Returns the number of the current boot, once it is complete.
+    #[must_use]
+    pub const fn completed_boot(&self) -> Option<u32> {
+        if self.booted { Some(self.boots) } else { None }
+    }
+
     /// True if the controller on the machine runs.
     #[must_use]
     pub const fn runs(&self) -> bool {

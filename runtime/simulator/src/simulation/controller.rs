@@ -1,9 +1,11 @@
 //! A `kitc` controller on a manager: its process, its clocks, and its files.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::{Arc, OnceLock};
 
 use kit_model::{
-    BootId, Call, ClusterState, ControllerIdentity, Effect, Event, MachineId, Now, RevisionId, SwarmView, Versioned,
+    Address, BootId, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory, MachineId, Now, RevisionId,
+    ServiceReport, SwarmView, Versioned,
 };
 use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, plan, service_reports};
 
@@ -65,6 +67,8 @@ pub(super) enum PendingFault {
 #[derive(Debug, Clone)]
 pub(super) struct Controller {
     pub(super) machine: MachineId,
+    /// Number of the machine's boot.
+    pub(super) boot: u32,
     pub(super) boot_id: BootId,
     pub(super) clocks: Clocks,
     /// Number of the current process. Tasks of earlier ones are ignored.
@@ -75,24 +79,42 @@ pub(super) struct Controller {
     pub(super) pending_faults: Vec<PendingFault>,
 }
 
+/// Nodes of one observation. They are identified only on demand, because most observations lead to no request.
+#[derive(Debug, Clone)]
+pub(super) struct ListedNodes {
+    pub(super) inventory: Arc<Inventory>,
+    pub(super) swarm: Arc<SwarmView>,
+    pub(super) services: BTreeMap<Address, ServiceReport>,
+    pub(super) identified: OnceLock<Arc<SwarmView>>,
+}
+
 /// State of a process.
 #[derive(Debug, Clone)]
 pub(super) struct Running {
     pub(super) reconciler: Reconciler,
     pub(super) lease_guard: LeaseGuard,
-    pub(super) view: View,
+    /// Last observation without its nodes. [`Self::view`] returns all of it.
+    pub(super) listings: View,
+    pub(super) nodes: Option<ListedNodes>,
     /// Requests that are not sent yet.
     pub(super) calls: VecDeque<Call>,
     /// Number of requests without an answer.
     pub(super) in_flight: usize,
-    /// Number of the last requested wake-up.
-    pub(super) wake: u64,
 }
 
 impl Running {
     pub(super) fn new(reconciler: Reconciler) -> Self {
         let lease_guard = reconciler.lease_guard();
-        Self { reconciler, lease_guard, view: View::default(), calls: VecDeque::new(), in_flight: 0, wake: 0 }
+        Self { reconciler, lease_guard, listings: View::default(), calls: VecDeque::new(), in_flight: 0, nodes: None }
+    }
+
+    /// Returns the last observation, for the invariants.
+    pub(super) fn view(&self) -> View {
+        let swarm = self.nodes.as_ref().map(|ListedNodes { inventory, swarm, services, identified }| {
+            let identify = || Arc::new(SwarmView { services: services.clone(), ..identify_nodes(swarm, inventory) });
+            Arc::clone(identified.get_or_init(identify))
+        });
+        View { swarm, ..self.listings.clone() }
     }
 }
 

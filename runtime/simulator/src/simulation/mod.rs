@@ -4,6 +4,7 @@ mod controller;
 mod faults;
 mod hosts;
 mod operator;
+mod queue;
 mod requests;
 mod status;
 mod tracker;
@@ -27,6 +28,7 @@ use crate::run::{CONVERGENCE_BOUND_MS, Timeline, TimelineActor};
 use controller::{Controller, StateVolume};
 use hosts::{Hosts, use_host_settings};
 use operator::Operator;
+use queue::Queue;
 use status::StatusWatch;
 use tracker::Tracker;
 
@@ -51,7 +53,6 @@ enum Task {
     WakeController {
         member: Address,
         process: u64,
-        wake: u64,
     },
     /// The next part of an observation is answered.
     Observe {
@@ -119,9 +120,7 @@ pub(crate) struct Simulation {
     cloud: SimCloud,
     uid: ClusterUid,
     pub(crate) at_ms: u64,
-    tasks: BTreeMap<(u64, u64), Task>,
-    /// Number of scheduled tasks.
-    sequence: u64,
+    tasks: Queue<Task>,
     steps: u64,
     random: Random,
     controllers: BTreeMap<Address, Controller>,
@@ -145,6 +144,8 @@ pub(crate) struct Simulation {
     /// Number of requests that have not arrived yet.
     requests_in_flight: usize,
     has_partial_listings: bool,
+    /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their orders.
+    services_ordered: Option<(StateVersion, u64)>,
     /// Members without a running Docker Engine.
     without_docker: BTreeSet<Address>,
     /// IP addresses that an unmanaged resource takes once they are free.
@@ -165,8 +166,7 @@ impl Simulation {
             cluster,
             policy,
             at_ms: 0,
-            tasks: BTreeMap::new(),
-            sequence: 0,
+            tasks: Queue::new(),
             steps: 0,
             random: Random::new(seed, Stream::Latencies),
             controllers: BTreeMap::new(),
@@ -185,6 +185,7 @@ impl Simulation {
             decisions: 0,
             requests_in_flight: 0,
             has_partial_listings: false,
+            services_ordered: None,
             without_docker: BTreeSet::new(),
             unmanaged_ips: BTreeSet::new(),
         };
@@ -280,8 +281,7 @@ impl Simulation {
     }
 
     fn schedule(&mut self, at_ms: u64, task: Task) {
-        self.sequence += 1;
-        self.tasks.insert((at_ms.max(self.at_ms), self.sequence), task);
+        self.tasks.add(at_ms.max(self.at_ms), task);
     }
 
     /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster that stays unhealthy breaks I21.
@@ -289,7 +289,7 @@ impl Simulation {
         let until_ms = self.faults_over_ms + CONVERGENCE_BOUND_MS;
         while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
-            let next_task = self.tasks.first_key_value().map(|(key, _)| key.0);
+            let next_task = self.tasks.next_ms();
             let next_change = self.cloud.next_event_ms();
             let Some(next_ms) = [next_task, next_change].into_iter().flatten().min() else { break };
             if next_ms > until_ms {
@@ -299,7 +299,7 @@ impl Simulation {
             self.at_ms = self.at_ms.max(next_ms);
             self.cloud.advance(self.at_ms);
             if next_task == Some(next_ms)
-                && let Some((_, task)) = self.tasks.pop_first()
+                && let Some(task) = self.tasks.pop()
             {
                 self.execute(task);
             }
@@ -331,11 +331,7 @@ impl Simulation {
             Task::StartController { member, .. } => self.start_controller(&member),
             // A frozen process handles everything at once when it continues.
             _ if frozen_until_ms > self.at_ms => self.schedule(frozen_until_ms, task),
-            Task::WakeController { member, wake, .. }
-                if controller.running.as_ref().is_some_and(|running| running.wake == wake) =>
-            {
-                self.handle(&member, Event::Tick);
-            }
+            Task::WakeController { member, .. } => self.handle(&member, Event::Tick),
             Task::Observe { member, id, part, full, seen, .. } => self.observe(member, process, id, part, full, seen),
             Task::Receive { member, event, .. } => self.receive(&member, *event),
             Task::Send { member, .. } => self.send_next(&member, process),
@@ -368,17 +364,18 @@ impl Simulation {
         let is_checked = matches!(&event, Event::Observed(_, seen) if seen.inventory.is_some())
             && self.decisions.is_multiple_of(CHECK_DETERMINISM_EVERY)
             && self.cluster.managers().len() <= MAX_MANAGERS_TO_CHECK;
-        let former = is_checked.then(|| (running.reconciler.clone(), event.clone()));
+        let former = is_checked.then(|| Box::new((running.reconciler.clone(), event.clone())));
         let effects: Vec<Effect> = running.reconciler.handle(event, now);
         running.lease_guard = running.reconciler.lease_guard();
-        let differs = former.and_then(|(former, event)| {
+        let differs = former.and_then(|former| {
+            let (former, event) = *former;
             controller::check_determinism(former, event, &running.reconciler, &effects, &self.history, now)
         });
         // The driver caches the cluster state on the state volume.
         if let Some(state) = running.reconciler.cluster_state() {
-            let cached = &mut self.volumes.entry(member.clone()).or_default().state;
-            if cached.as_ref().is_none_or(|cached| cached.version != state.version) {
-                *cached = Some(state.clone());
+            let cached = self.volumes.get(member).and_then(|volume| volume.state.as_ref());
+            if cached.is_none_or(|cached| cached.version != state.version) {
+                self.volumes.entry(member.clone()).or_default().state = Some(state.clone());
             }
         }
         if let Some(what) = differs {

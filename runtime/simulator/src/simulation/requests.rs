@@ -1,16 +1,16 @@
 //! Effects of controllers: observations, writes and requests, with latencies and lost answers.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kit_model::{
     Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectId, Event, Inventory,
-    Leadership, Now, Observation, Outcome, StateVersion, StoreError, SwarmView,
+    Leadership, Now, Observation, Outcome, StateVersion, StoreError,
 };
-use kit_planner::{identify_nodes, service_reports};
+use kit_planner::service_reports;
 use kit_sim::{CloudFault, Sender};
 
-use super::controller::{PendingFault, Running};
+use super::controller::{ListedNodes, PendingFault, Running};
 use super::{Part, Simulation, Task};
 use crate::cluster::SimulatedCluster;
 use crate::history::{self, Actor, Creation, SentCall, Write};
@@ -80,7 +80,7 @@ impl Simulation {
             Effect::StopLocalEngine { id } => {
                 self.watch.note_step(member);
                 let running = self.controllers.get(member).and_then(|controller| controller.running.as_ref());
-                let view = running.map(|running| running.view.clone()).unwrap_or_default();
+                let view = running.map(Running::view).unwrap_or_default();
                 self.check_invariants(history::Event::TransferringLeadership { member, view: &view });
                 self.note_disruption(member, "stopped");
                 let result = self.cloud.stop_engine(member, self.at_ms);
@@ -99,12 +99,11 @@ impl Simulation {
                 self.timeline.add(self.at_ms, who, &report.kind, report.level, address, message);
             }
             Effect::WakeAt { boot_ms } => {
-                let Some(controller) = self.controllers.get_mut(member) else { return };
+                let Some(controller) = self.controllers.get(member) else { return };
                 let when_ms = controller.clocks.when(boot_ms, self.at_ms);
-                let Some(running) = &mut controller.running else { return };
-                running.wake += 1;
-                let wake = running.wake;
-                self.schedule(when_ms, Task::WakeController { member: member.clone(), process, wake });
+                self.tasks
+                    .cancel(|task| matches!(task, Task::WakeController { process: other, .. } if *other == process));
+                self.schedule(when_ms, Task::WakeController { member: member.clone(), process });
             }
         }
     }
@@ -129,7 +128,7 @@ impl Simulation {
         let next = match part {
             Part::ClusterState => {
                 seen.leadership = self.cloud.leadership(&member, at_ms);
-                seen.cluster_state = self.cloud.cluster_state(&member, at_ms);
+                seen.cluster_state = self.cloud.shared_state(&member, at_ms);
                 full.then_some((Part::Inventory, PROVIDER_MS))
             }
             Part::Inventory => {
@@ -140,14 +139,7 @@ impl Simulation {
             Part::Swarm => {
                 seen.swarm = Some(self.cloud.nodes(&member, at_ms).map(Arc::new));
                 seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
-                let state =
-                    seen.cluster_state.as_ref().ok().and_then(Option::as_ref).map(|cluster_state| &cluster_state.value);
-                if let Some((state, spec)) =
-                    state.and_then(|state| Some((state, self.history.specs.get(&state.revision)?)))
-                {
-                    let orders = kit_planner::memberships(state, spec, &seen.boot_reports);
-                    self.cloud.order_services(&orders, at_ms);
-                }
+                self.order_services(&seen);
                 None
             }
         };
@@ -157,6 +149,17 @@ impl Simulation {
                 self.schedule(next_ms, Task::Observe { member, process, id, part, full, seen });
             }
             None => self.reply(&member, process, LOCAL_MS / 2, Event::Observed(id, seen)),
+        }
+    }
+
+    /// Answers the reports of stateful services with their orders, unless they already followed the same ones.
+    fn order_services(&mut self, seen: &Observation) {
+        let Ok(Some(state)) = &seen.cluster_state else { return };
+        let Some(spec) = self.history.specs.get(&state.value.revision) else { return };
+        let inputs = Some((state.version, self.cloud.changes()));
+        if !seen.boot_reports.is_empty() && self.services_ordered != inputs {
+            self.services_ordered = inputs;
+            self.cloud.order_services(&kit_planner::memberships(&state.value, spec, &seen.boot_reports), self.at_ms);
         }
     }
 
@@ -199,7 +202,7 @@ impl Simulation {
     ) {
         let started_ms = self.at_ms;
         if let Some(controller) = self.controllers.get(member) {
-            let view = controller.running.as_ref().map(|running| running.view.clone()).unwrap_or_default();
+            let view = controller.running.as_ref().map(Running::view).unwrap_or_default();
             self.history.note_write(member, state.epoch, Write { started_ms, view, committed: false });
         }
         let at_ms = started_ms + self.random.slow_latency(WRITE_MS, SLOWEST_WRITE_MS);
@@ -264,7 +267,7 @@ impl Simulation {
             return self.schedule(at_ms, answer(Outcome::NotSent(refusal.to_string())));
         }
         let by = Actor::Controller { member: member.clone(), machine: controller.machine.clone() };
-        let sent = SentCall { at_ms, by, call, view: running.view.clone() };
+        let sent = SentCall { at_ms, by, call, view: running.view() };
         self.note_sent(&sent);
 
         let timeout_ms = at_ms + self.policy.call_timeout_ms;
@@ -380,7 +383,7 @@ impl Simulation {
 
 /// Records what a controller observed.
 fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedCluster) {
-    let view = &mut running.view;
+    let view = &mut running.listings;
     match &seen.inventory {
         Some(Ok(inventory)) => {
             view.inventory = Some(Arc::clone(inventory));
@@ -404,7 +407,11 @@ fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedClust
         None => {}
     }
     if let (Some(Ok(swarm)), Some(Ok(inventory))) = (&seen.swarm, &seen.inventory) {
-        let services = service_reports(&seen.boot_reports);
-        view.swarm = Some(Arc::new(SwarmView { services, ..identify_nodes(swarm, inventory) }));
+        running.nodes = Some(ListedNodes {
+            inventory: Arc::clone(inventory),
+            swarm: Arc::clone(swarm),
+            services: service_reports(&seen.boot_reports),
+            identified: OnceLock::new(),
+        });
     }
 }

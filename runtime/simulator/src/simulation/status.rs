@@ -161,7 +161,7 @@ impl Simulation {
     /// True if the last observation on the Swarm leader makes the status Healthy.
     fn looks_healthy(&self) -> bool {
         let differences = || {
-            let view = &self.controllers.get(&self.cloud.leader()?)?.running.as_ref()?.view;
+            let view = self.controllers.get(&self.cloud.leader()?)?.running.as_ref()?.view();
             let inventory = view.inventory.as_deref().filter(|_| !view.listing_failed)?;
             Some(drift(self.history.spec()?, inventory, Some(view.swarm.as_deref()?), self.history.state.as_deref()))
         };

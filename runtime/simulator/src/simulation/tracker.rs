@@ -9,7 +9,7 @@ use kit_model::{
     VolumeId,
 };
 use kit_planner::Reconciler;
-use kit_sim::SimNode;
+use kit_sim::{SimMachine, SimNode};
 
 use super::controller::{Clocks, Controller, Running};
 use super::{Simulation, Task};
@@ -132,20 +132,22 @@ impl Simulation {
         for member in cluster.managers() {
             let machine = self.cloud.live_machines_at(member).last();
             let machine = machine.filter(|machine| machine.state == MachineState::Running);
-            let boot = machine.and_then(|machine| Some((machine.id.clone(), self.cloud.boot_id(member)?)));
-            let known = self.controllers.get(member).map(|it| (it.machine.clone(), it.boot_id.clone()));
-            if boot == known {
+            let booted = machine.and_then(|machine| Some((machine, machine.completed_boot()?)));
+            let known = self.controllers.get(member).map(|controller| (&controller.machine, controller.boot));
+            if booted.map(|(machine, boot)| (&machine.id, boot)) == known {
                 continue;
             }
             self.controllers.remove(member);
-            let Some((machine, boot_id)) = boot else { continue };
+            let Some((machine, boot)) = booted else { continue };
+            let (machine, boot_id) = (machine.id.clone(), machine.boot_id());
             self.processes += 1;
             let process = self.processes;
             let mut error = |max: i64| self.random.below(2 * max.unsigned_abs() + 1).cast_signed() - max;
             let drift_ppm = error(MAX_DRIFT_PPM);
             let clocks = Clocks { booted_ms: self.at_ms, drift_ppm, wall_skew_ms: error(MAX_SKEW_MS) };
             let (running, frozen_until_ms, pending_faults) = (None, 0, Vec::new());
-            let controller = Controller { machine, boot_id, clocks, process, running, frozen_until_ms, pending_faults };
+            let controller =
+                Controller { machine, boot, boot_id, clocks, process, running, frozen_until_ms, pending_faults };
             self.controllers.insert(member.clone(), controller);
             let start_ms = self.at_ms + self.random.latency(START_MS);
             self.schedule(start_ms, Task::StartController { member: member.clone(), process });
@@ -186,10 +188,9 @@ impl Simulation {
         }
         if !voters.is_empty() {
             let cloud = &self.cloud;
-            let runs = |id: &MachineId| {
-                cloud.machine(id).is_some_and(|it| it.state == MachineState::Running && cloud.has_own_volume(it))
-            };
-            let is_present = |member: &&Address| cloud.live_machines_at(member).any(|machine| runs(&machine.id));
+            let is_up = |machine: &SimMachine| machine.state == MachineState::Running && cloud.has_own_volume(machine);
+            let runs = |id: &MachineId| cloud.machine(id).is_some_and(is_up);
+            let is_present = |member: &&Address| cloud.live_machines_at(member).any(is_up);
             let managers = self.cluster.managers();
             let present = managers.iter().filter(is_present).count();
             // A manager that has not joined yet runs, but does not vote.
@@ -205,7 +206,9 @@ impl Simulation {
         }
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.managers() {
-            self.note_service(member, self.serves(member));
+            if self.history.creations.contains_key(member) || self.history.repeats.contains_key(member) {
+                self.note_service(member, self.serves(member));
+            }
         }
     }
 
@@ -372,7 +375,7 @@ impl Simulation {
         match group.role {
             Role::Plain => true,
             Role::Stateful => self.cloud.service_of(address).is_some(),
-            Role::Manager | Role::Worker => self.cloud.node_on(&machine.id).is_some_and(is_ready),
+            Role::Manager | Role::Worker => self.cloud.node_of_machine(machine).is_some_and(is_ready),
         }
     }
 

@@ -97,7 +97,7 @@ impl SimCloud {
                 let ours = volume.ownership.uid == *uid && volume.retired == retired;
                 ours && shown(**key) && !lag(**key, volume.made_ms)
             });
-            found.map(|(key, volume)| listed_volume(volume, lag(*key, volume.since_ms))).collect()
+            found.map(|(key, volume)| self.listed_volume(volume, lag(*key, volume.since_ms))).collect()
         };
         let resources = self
             .resources
@@ -125,9 +125,25 @@ impl SimCloud {
             load_balancers: BTreeMap::new(),
             snapshots: self.last_snapshots(uid, at),
             problems: BTreeMap::new(),
-            details: self.details(uid, at),
+            details: BTreeMap::new(),
             at,
         })
+    }
+
+    fn listed_volume(&self, volume: &SimVolume, lags: bool) -> Volume {
+        let state = volume.before.filter(|_| lags).unwrap_or(volume.state);
+        let held = |machine, attached| VolumeState::Held(Attachment { machine: self.machine_id(machine), attached });
+        Volume {
+            id: volume.id.clone(),
+            ownership: volume.ownership.clone(),
+            state: match state {
+                SimVolumeState::Creating => VolumeState::Creating,
+                SimVolumeState::Available => VolumeState::Available,
+                SimVolumeState::Attached(machine) => held(machine, true),
+                SimVolumeState::Attaching(machine) | SimVolumeState::Detaching(machine) => held(machine, false),
+            },
+            formed: volume.formed,
+        }
     }
 
     /// Returns the snapshots of a member's volumes, the newest first. `at` is the start time of the request.
@@ -164,7 +180,9 @@ impl SimCloud {
         at.wall_ms.saturating_sub(self.now_ms.saturating_sub(time_ms))
     }
 
-    fn details(&self, uid: &ClusterUid, at: Now) -> BTreeMap<String, Details> {
+    /// Returns [`Inventory::details`], which [`Self::list`] leaves out because no decision depends on them.
+    #[must_use]
+    pub fn details(&self, uid: &ClusterUid, at: Now) -> BTreeMap<String, Details> {
         let created = |made_ms: u64| Some(self.wall_ms(made_ms, at));
         let machines = self.machines.values().filter(|machine| machine.ownership.uid == *uid).map(|machine| {
             let (type_name, created_wall_ms) = (machine.type_name.clone(), created(machine.made_ms));
@@ -262,20 +280,4 @@ fn listed_machine(machine: &SimMachine, now: u64, lags: bool) -> Machine {
         machine.before.filter(|_| lags).unwrap_or(machine.state)
     };
     Machine { id: machine.id.clone(), ownership: machine.ownership.clone(), state, ip: machine.ip }
-}
-
-fn listed_volume(volume: &SimVolume, lags: bool) -> Volume {
-    let state = volume.before.filter(|_| lags).unwrap_or(volume.state);
-    let held = |machine, attached| VolumeState::Held(Attachment { machine: machine_id(machine), attached });
-    Volume {
-        id: volume.id.clone(),
-        ownership: volume.ownership.clone(),
-        state: match state {
-            SimVolumeState::Creating => VolumeState::Creating,
-            SimVolumeState::Available => VolumeState::Available,
-            SimVolumeState::Attached(machine) => held(machine, true),
-            SimVolumeState::Attaching(machine) | SimVolumeState::Detaching(machine) => held(machine, false),
-        },
-        formed: volume.formed,
-    }
 }

@@ -21,24 +21,25 @@ pub struct ServiceDisk {
 }
 
 /// One cluster of a service, with its members that run.
-#[derive(Debug, Clone, Default)]
-pub(super) struct ServiceCluster {
-    running: BTreeSet<Address>,
-    newest: Option<ServiceDisk>,
+#[derive(Debug)]
+struct ServiceCluster<'a> {
+    running: Vec<&'a Address>,
+    newest: &'a ServiceDisk,
 }
 
-impl ServiceCluster {
-    fn members(&self) -> impl Iterator<Item = &Address> {
-        self.newest.iter().flat_map(|newest| &newest.members)
-    }
-
+impl ServiceCluster<'_> {
     /// Number of members that run.
     fn healthy(&self) -> usize {
-        self.members().filter(|member| self.running.contains(member)).count()
+        self.newest.members.iter().filter(|member| self.running.contains(member)).count()
     }
 
     fn has_quorum(&self) -> bool {
-        self.healthy() > self.members().count() / 2
+        self.healthy() > self.newest.members.len() / 2
+    }
+
+    /// True if `address` runs as a member of this cluster, and the cluster has a quorum.
+    fn is_served_by(&self, address: &Address) -> bool {
+        self.running.contains(&address) && self.newest.members.contains(address) && self.has_quorum()
     }
 }
 
@@ -56,50 +57,49 @@ impl SimCloud {
                     self.write_service(volume, ServiceDisk { cluster: members.clone(), members, changes: 0 });
                 }
                 None => {
-                    let clusters = self.service_clusters(address.group());
-                    let Some(cluster) = clusters.into_values().find(ServiceCluster::has_quorum) else { continue };
-                    self.change_service(&cluster, |members| _ = members.insert(address.clone()));
-                    let joined = cluster.newest.map(|newest| ServiceDisk {
-                        members: newest.members.iter().chain([address]).cloned().collect(),
-                        changes: newest.changes + 1,
-                        ..newest
-                    });
-                    joined.into_iter().for_each(|joined| self.write_service(volume, joined));
+                    let add = |members: &mut BTreeSet<Address>| _ = members.insert(address.clone());
+                    if let Some(joined) = self.change_service(address.group(), None, add) {
+                        self.write_service(volume, joined);
+                    }
                 }
                 Some(disk) => {
                     let Some((target, member)) = &membership.remove else { continue };
-                    let cluster = self.service_clusters(address.group()).remove(&disk.cluster);
-                    if let Some(cluster) = cluster.filter(ServiceCluster::has_quorum) {
-                        self.change_service(&cluster, |members| _ = members.remove(target));
-                        if let Some(machine) = self.machines.get_mut(&key) {
-                            machine.removed = Some((target.clone(), member.since));
-                        }
+                    let remove = |members: &mut BTreeSet<Address>| _ = members.remove(target);
+                    if self.change_service(address.group(), Some(&disk.cluster), remove).is_some()
+                        && let Some(machine) = self.machines.get_mut(&key)
+                    {
+                        machine.removed = Some((target.clone(), member.since));
                     }
                 }
             }
         }
         let groups: BTreeSet<&str> = orders.keys().map(Address::group).collect();
         for group in groups {
-            let clusters = self.service_clusters(group);
-            if clusters.values().filter(|cluster| cluster.has_quorum()).count() > 1 {
+            if self.service_clusters(group).iter().filter(|cluster| cluster.has_quorum()).count() > 1 {
                 self.history.violated("I28", format!("{group} has two clusters with a quorum"));
             }
         }
     }
 
-    /// Writes a change of the members to all members that run.
-    fn change_service(&mut self, cluster: &ServiceCluster, change: impl Fn(&mut BTreeSet<Address>)) {
-        let Some(newest) = &cluster.newest else { return };
-        let mut next = ServiceDisk { changes: newest.changes + 1, ..newest.clone() };
+    /// Changes the members of a cluster with a quorum, on all members that run. `first_members` selects the cluster.
+    /// Returns the data after the change, or `None` without such a cluster.
+    fn change_service(
+        &mut self,
+        group: &str,
+        first_members: Option<&BTreeSet<Address>>,
+        change: impl Fn(&mut BTreeSet<Address>),
+    ) -> Option<ServiceDisk> {
+        let mut clusters = self.service_clusters(group).into_iter().filter(ServiceCluster::has_quorum);
+        let cluster = clusters.find(|cluster| first_members.is_none_or(|first| *first == cluster.newest.cluster))?;
+        let mut next = ServiceDisk { changes: cluster.newest.changes + 1, ..cluster.newest.clone() };
         change(&mut next.members);
-        if next.members == newest.members {
-            return;
-        }
-        for member in &cluster.running {
-            if let Some((_, volume)) = self.service_machine(member) {
+        if next.members != cluster.newest.members {
+            let machines: Vec<_> = cluster.running.iter().filter_map(|member| self.service_machine(member)).collect();
+            for (_, volume) in machines {
                 self.write_service(volume, next.clone());
             }
         }
+        Some(next)
     }
 
     fn write_service(&mut self, volume: Key, disk: ServiceDisk) {
@@ -123,17 +123,21 @@ impl SimCloud {
     }
 
     /// Returns the clusters of a service with members that run.
-    fn service_clusters(&self, group: &str) -> BTreeMap<BTreeSet<Address>, ServiceCluster> {
-        let mut clusters: BTreeMap<BTreeSet<Address>, ServiceCluster> = BTreeMap::new();
-        let machines = self.machines.values().filter(|machine| self.runs_service(machine));
-        for address in machines.map(|machine| &machine.ownership.address).filter(|address| address.group() == group) {
-            let disk =
-                self.service_machine(address).and_then(|(_, volume)| self.volumes.get(&volume)?.disk.service.clone());
-            let Some(disk) = disk else { continue };
-            let cluster = clusters.entry(disk.cluster.clone()).or_default();
-            cluster.running.insert(address.clone());
-            if cluster.newest.as_ref().is_none_or(|newest| newest.changes < disk.changes) {
-                cluster.newest = Some(disk);
+    fn service_clusters(&self, group: &str) -> Vec<ServiceCluster<'_>> {
+        let mut clusters: Vec<ServiceCluster<'_>> = Vec::new();
+        for (key, machine) in self.machines.iter().filter(|(_, machine)| self.runs_service(machine)) {
+            let address = &machine.ownership.address;
+            let volume = self.attached_volume(*key).and_then(|volume| self.volumes.get(&volume));
+            let disk = volume.and_then(|volume| volume.disk.service.as_ref());
+            let Some(disk) = disk.filter(|_| address.group() == group) else { continue };
+            match clusters.iter_mut().find(|cluster| cluster.newest.cluster == disk.cluster) {
+                Some(cluster) => {
+                    cluster.running.push(address);
+                    if cluster.newest.changes < disk.changes {
+                        cluster.newest = disk;
+                    }
+                }
+                None => clusters.push(ServiceCluster { running: vec![address], newest: disk }),
             }
         }
         clusters
@@ -142,11 +146,12 @@ impl SimCloud {
     /// Returns the reports of the machines of stateful services.
     pub(crate) fn service_reports(&self) -> Vec<(Address, BootReport)> {
         let machines = self.machines.values().filter(|machine| self.runs_service(machine));
+        let mut groups = BTreeMap::new();
         let report = |machine: &SimMachine| {
             let address = &machine.ownership.address;
-            let clusters = self.service_clusters(address.group());
-            let own = clusters.values().find(|cluster| cluster.running.contains(address));
-            let is_healthy = own.is_some_and(|own| own.has_quorum() && own.members().any(|member| member == address));
+            let clusters =
+                groups.entry(address.group().to_owned()).or_insert_with(|| self.service_clusters(address.group()));
+            let is_healthy = clusters.iter().any(|cluster| cluster.is_served_by(address));
             let failure = (!is_healthy).then(|| "the script `health` failed: exit status: 1".to_owned());
             let removed = machine.removed.clone();
             let report = ServiceReport { generation: machine.boot.generation, failure, removed };
@@ -159,8 +164,7 @@ impl SimCloud {
     #[must_use]
     pub fn service_of(&self, address: &Address) -> Option<(usize, usize)> {
         let clusters = self.service_clusters(address.group());
-        let cluster = clusters.values().find(|cluster| cluster.running.contains(address) && cluster.has_quorum())?;
-        cluster.members().find(|member| *member == address)?;
-        Some((cluster.members().count(), cluster.healthy() - 1))
+        let cluster = clusters.iter().find(|cluster| cluster.is_served_by(address))?;
+        Some((cluster.newest.members.len(), cluster.healthy() - 1))
     }
 }

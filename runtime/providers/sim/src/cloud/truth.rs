@@ -93,6 +93,11 @@ impl SimCloud {
         self.machines.get(&machine_key(id)?)
     }
 
+    /// Returns the ID of a machine, also of one that is no longer listed.
+    pub(crate) fn machine_id(&self, key: Key) -> MachineId {
+        self.machines.get(&key).map_or_else(|| machine_id(key), |machine| machine.id.clone())
+    }
+
     /// Machines of `address` that are still listed, the oldest first.
     pub fn machines_at<'a>(&'a self, address: &Address) -> impl Iterator<Item = &'a SimMachine> {
         self.by_address.get(address).into_iter().flatten().filter_map(|key| self.machines.get(key))
@@ -128,8 +133,10 @@ impl SimCloud {
     /// True if the volume of the machine's member is attached to it.
     #[must_use]
     pub fn has_own_volume(&self, machine: &SimMachine) -> bool {
-        let key = machine_key(&machine.id);
-        let is_attached = |volume: &SimVolume| key.is_some_and(|key| volume.state == SimVolumeState::Attached(key));
+        let is_attached = |volume: &SimVolume| match volume.state {
+            SimVolumeState::Attached(key) => self.machines.get(&key).is_some_and(|holder| holder.id == machine.id),
+            _ => false,
+        };
         self.volumes_at(&machine.ownership.address).any(is_attached)
     }
 
@@ -208,6 +215,12 @@ impl SimCloud {
         self.sim_node(self.machine(machine)?.node?)
     }
 
+    /// Returns the node of a machine like [`Self::node_on`], without searching for the machine.
+    #[must_use]
+    pub fn node_of_machine(&self, machine: &SimMachine) -> Option<SimNode> {
+        self.sim_node(machine.node?)
+    }
+
     fn sim_node(&self, key: Key) -> Option<SimNode> {
         let swarm = self.swarm.as_ref()?;
         let entry = swarm.entries.get(&key)?;
@@ -216,7 +229,7 @@ impl SimCloud {
             id: entry.id.clone(),
             address: entry.address.clone(),
             generation: entry.generation,
-            machine: entry.machine.map(machine_id),
+            machine: entry.machine.map(|key| self.machine_id(key)),
             impersonates: entry.false_claim.is_some(),
             votes: swarm.voters.contains(&key),
             healthy: island == Some(swarm.home),

@@ -108,7 +108,10 @@ impl Provider for SimProvider {
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
         let at = self.file.now();
-        self.request(|cloud, now_ms| cloud.list(&self.sender, uid, ips, at, now_ms))
+        self.request(|cloud, now_ms| {
+            let inventory = cloud.list(&self.sender, uid, ips, at, now_ms)?;
+            Ok(Inventory { details: cloud.details(uid, at), ..inventory })
+        })
     }
 
     async fn send(&self, uid: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {

@@ -73,7 +73,7 @@ impl SimCloud {
             role,
             availability: Availability::Active,
             availability_ms: now,
-            labels: BTreeMap::new(),
+            labels: std::sync::Arc::default(),
             version: swarm.next_version,
             link: Link { up: true, since_ms: now, before: NodeState::Unknown },
         };

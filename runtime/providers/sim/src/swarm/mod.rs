@@ -73,7 +73,7 @@ pub(crate) struct Entry {
     pub(crate) availability: Availability,
     /// Time of the last change of the availability.
     pub(crate) availability_ms: u64,
-    pub(crate) labels: BTreeMap<String, String>,
+    pub(crate) labels: Arc<BTreeMap<String, String>>,
     pub(crate) version: u64,
     pub(crate) link: Link,
 }

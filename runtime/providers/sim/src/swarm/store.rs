@@ -34,40 +34,33 @@ impl SimCloud {
     /// # Errors
     /// When Docker on `via` does not answer, is not a manager, or has no leader.
     pub fn cluster_state(&mut self, via: &Address, now_ms: u64) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-        self.advance(now_ms);
-        let owned = |cluster_state: &Versioned<Arc<ClusterState>>| Versioned {
-            version: cluster_state.version,
-            value: (*cluster_state.value).clone(),
-        };
-        match self.readable_state(via)? {
-            // A partitioned leader answers with its outdated state.
-            Some(key) => Ok(self
-                .swarm
-                .as_ref()
-                .and_then(|swarm| swarm.stale_leaders.get(&key)?.cluster_state.as_ref())
-                .map(owned)),
-            None => Ok(self.swarm.as_ref().and_then(|swarm| swarm.cluster_state.as_ref()).map(owned)),
-        }
+        Ok(self.shared_state(via, now_ms)?.map(|state| state.map(Arc::unwrap_or_clone)))
     }
 
-    /// Returns only the version of the cluster state, which is cheap.
+    /// Reads the cluster state like [`Self::cluster_state`], without copying it.
+    ///
+    /// # Errors
+    /// See [`Self::cluster_state`].
+    pub fn shared_state(
+        &mut self,
+        via: &Address,
+        now_ms: u64,
+    ) -> Result<Option<Versioned<Arc<ClusterState>>>, StoreError> {
+        self.advance(now_ms);
+        let stale_leader = self.readable_state(via)?;
+        Ok(self.swarm.as_ref().and_then(|swarm| match stale_leader {
+            // A partitioned leader answers with its outdated state.
+            Some(key) => swarm.stale_leaders.get(&key)?.cluster_state.clone(),
+            None => swarm.cluster_state.clone(),
+        }))
+    }
+
+    /// Returns only the version of the cluster state.
     ///
     /// # Errors
     /// See [`Self::cluster_state`].
     pub fn state_version(&mut self, via: &Address, now_ms: u64) -> Result<Option<StateVersion>, StoreError> {
-        self.advance(now_ms);
-        match self.readable_state(via)? {
-            Some(key) => Ok(self
-                .swarm
-                .as_ref()
-                .and_then(|swarm| swarm.stale_leaders.get(&key)?.cluster_state.as_ref())
-                .map(|cluster_state| cluster_state.version)),
-            None => Ok(self
-                .swarm
-                .as_ref()
-                .and_then(|swarm| swarm.cluster_state.as_ref())
-                .map(|cluster_state| cluster_state.version)),
-        }
+        Ok(self.shared_state(via, now_ms)?.map(|state| state.version))
     }
 
     /// Returns the key of the leader if it is partitioned and answers reads with outdated state.

@@ -145,8 +145,8 @@ impl SimCloud {
             }
             Action::SetLabels { node, version, labels } => self
                 .change_node(node, *version, |entry| {
-                    let differs = entry.labels != *labels;
-                    entry.labels.clone_from(labels);
+                    let differs = *entry.labels != *labels;
+                    entry.labels = labels.clone().into();
                     differs
                 })
                 .map(drop),

@@ -1,0 +1,102 @@
+//! Text of an identifier. Plans clone and compare identifiers far more often than they create or print them.
+
+use std::cmp::Ordering;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Number of bytes in [`Inner::prefix`].
+const PREFIX_BYTES: usize = size_of::<u128>();
+
+/// Shared, immutable text with the order of `str`.
+#[derive(Clone)]
+pub(crate) struct Text(Arc<Inner>);
+
+struct Inner {
+    /// The first bytes as a big-endian number, padded with zeros. It decides most comparisons.
+    prefix: u128,
+    text: String,
+}
+
+impl Text {
+    pub(crate) fn new(text: String) -> Self {
+        let mut prefix = [0; PREFIX_BYTES];
+        let length = text.len().min(PREFIX_BYTES);
+        prefix[..length].copy_from_slice(&text.as_bytes()[..length]);
+        Self(Arc::new(Inner { prefix: u128::from_be_bytes(prefix), text }))
+    }
+
+    #[inline]
+    pub(crate) fn as_str(&self) -> &str {
+        &self.0.text
+    }
+}
+
+impl Ord for Text {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) {
+            return Ordering::Equal;
+        }
+        self.0.prefix.cmp(&other.0.prefix).then_with(|| self.as_str().cmp(other.as_str()))
+    }
+}
+
+impl PartialOrd for Text {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Text {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0) || (self.0.prefix == other.0.prefix && self.as_str() == other.as_str())
+    }
+}
+
+impl Eq for Text {}
+
+impl Hash for Text {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.as_str().hash(hasher);
+    }
+}
+
+impl fmt::Debug for Text {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.as_str().fmt(f)
+    }
+}
+
+impl Serialize for Text {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
+}
+
+impl<'de> Deserialize<'de> for Text {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer).map(Self::new)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Text;
+
+    #[test]
+    fn texts_compare_like_strings() {
+        let texts = ["", "\0", "a", "a\0", "b", "ä", "0123456789abcdef", "0123456789abcdef0", "0123456789abcdef1"];
+        for one in texts {
+            for other in texts {
+                let (left, right) = (Text::new(one.to_owned()), Text::new(other.to_owned()));
+                assert_eq!(left.cmp(&right), one.cmp(other), "{one:?} and {other:?}");
+                assert_eq!(left == right, one == other, "{one:?} and {other:?}");
+            }
+        }
+    }
+}
