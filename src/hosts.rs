@@ -67,9 +67,11 @@ impl Hosts {
                 None => {
                     let is_via = operator.backend.only_reachable_member() == Some(&address);
                     let hosts = spec.as_ref().ok().filter(|spec| kit_runtime::has_hosts(&spec.provider.kind));
-                    let of_revision = hosts.and_then(|spec| SshLogin::of_host(spec.members.get(&address)?));
+                    let member = hosts.and_then(|spec| spec.members.get(&address));
+                    let of_revision = member.map(|member| SshLogin::of_host(member, ip)).transpose();
+                    let of_revision = of_revision.map_err(OperatorError::from)?;
                     Access::Ssh(match of_revision.or_else(|| operator.backend.login(&address)) {
-                        Some(login) => SshLogin { user: user.map(str::to_owned).or(login.user), ..login },
+                        Some(login) => login.with_user(user).map_err(OperatorError::from)?,
                         None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
                     })
                 }

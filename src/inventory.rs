@@ -8,6 +8,7 @@ use kit_model::{Role, Spec};
 use serde_json::{Value, json};
 
 use crate::cluster::AnyCluster;
+use crate::codes;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -41,6 +42,10 @@ impl Inventory {
             spec.groups.keys().map(|it| (group_name(it), Vec::new())).collect();
         let mut hosts = BTreeMap::new();
         for host in &running {
+            if host.address.as_str().contains('{') {
+                let why = format!("invalid member {:?}: Ansible would read it as a template", host.address.as_str());
+                return Err(Failure::new(codes::NO_LOGIN, why));
+            }
             let role = spec.group_of(&host.address).map(|group| match group.role {
                 Role::Manager => "kit_managers",
                 Role::Worker => "kit_workers",
@@ -72,28 +77,55 @@ fn group_name(group: &str) -> String {
     Vec::from_iter(words).join("_")
 }
 
+/// Returns a value that Ansible uses as it is. Without the mark, it evaluates templates in a value, and these can run commands.
+fn literal(text: &str) -> Value {
+    if text.contains('{') { json!({ "__ansible_unsafe": text }) } else { json!(text) }
+}
+
 fn variables(spec: &Spec, host: &Host) -> Value {
     let labels = spec.group_of(&host.address).into_iter().flat_map(|group| &group.labels);
-    // Without this mark, Ansible evaluates templates in a value.
-    let literal = |text: &str| if text.contains('{') { json!({ "__ansible_unsafe": text }) } else { json!(text) };
     let mut variables = vec![
-        ("kit_cluster", json!(spec.cluster)),
+        ("kit_cluster", literal(&spec.cluster)),
         ("kit_ip", json!(host.ip)),
-        ("kit_machine", json!(host.machine)),
+        ("kit_machine", literal(host.machine.as_str())),
         ("kit_labels", labels.map(|(name, value)| (name, literal(value))).collect()),
     ];
-    variables.extend(match &host.access {
-        Access::Ssh(login) => vec![
-            ("ansible_host", json!(login.host)),
-            ("ansible_user", json!(login.user)),
-            ("ansible_port", json!(login.port)),
-            ("ansible_ssh_common_args", json!(login.jump.as_ref().map(|jump| format!("-o ProxyJump={jump}")))),
-        ],
-        Access::Container { id, engine } => vec![
-            ("ansible_host", json!(id)),
-            ("ansible_connection", json!("community.docker.docker")),
-            ("ansible_docker_extra_args", json!(format!("--host={engine}"))),
-        ],
-    });
+    variables.extend(connection_variables(&host.access));
     variables.into_iter().filter(|(_, value)| !value.is_null()).collect()
+}
+
+fn connection_variables(access: &Access) -> Vec<(&'static str, Value)> {
+    match access {
+        // A login has no special characters.
+        Access::Ssh(login) => vec![
+            ("ansible_host", json!(login.host())),
+            ("ansible_user", json!(login.user())),
+            ("ansible_port", json!(login.port())),
+            ("ansible_ssh_common_args", json!(login.jump().map(|jump| format!("-o ProxyJump={jump}")))),
+        ],
+        Access::Container { id, engine } => {
+            // Ansible splits the arguments as a shell does.
+            let engine = shlex::try_quote(engine).unwrap_or_default();
+            vec![
+                ("ansible_host", literal(id)),
+                ("ansible_connection", json!("community.docker.docker")),
+                ("ansible_docker_extra_args", literal(&format!("--host={engine}"))),
+            ]
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn socket_of_the_engine_is_one_argument_and_no_template() {
+        let arguments = |engine: &str| {
+            let access = Access::Container { id: "c1".to_owned(), engine: engine.to_owned() };
+            Value::from_iter(connection_variables(&access))["ansible_docker_extra_args"].clone()
+        };
+        assert_eq!(arguments("unix:///run/docker.sock"), "--host=unix:///run/docker.sock");
+        assert_eq!(arguments("unix:///a {{ b }}"), json!({ "__ansible_unsafe": "--host='unix:///a {{ b }}'" }));
+    }
 }

@@ -17,6 +17,12 @@ pub(crate) fn is_sent(path: &str) -> bool {
     path.starts_with("http.") || path == "docker.image"
 }
 
+/// Returns the fields of a type of machine that `kitc plan` and `kitc status` send to a host that the file chooses. They must be known before any
+/// data source is read.
+pub(crate) fn sent_fields(machine_type: &str) -> &'static [&'static str] {
+    if machine_type == "ssh.Machine" { &["host", "user", "port"] } else { &[] }
+}
+
 /// The error of a request that depends on `source`.
 pub(crate) fn refused(path: &str, source: &str, span: Span) -> Diagnostic {
     let message = format!("the request of `meta.{path}` depends on {source}, which must not leave this machine");

@@ -74,7 +74,7 @@ pub use providers::{ProviderAccess, provider_of};
 pub use services::{SERVICES_SOCKET, Supervision, supervise};
 pub use simulated::{MAX_PACE, SimulatedBackend, check_pace, set_pace};
 pub use ssh::{FoundNode, FoundSwarm, inspect_swarm, release_hosts, serve_host};
-pub use ssh_tunnel::{SshLogin, SshTunnel};
+pub use ssh_tunnel::{InvalidLogin, SshLogin, SshTunnel};
 pub use state_directory::StateDirectory;
 pub use status_file::{PublishedState, PublishedStatus, memory_in, status_in};
 pub use vars::{Vars, VarsSource, VarsStore};

@@ -51,7 +51,7 @@ pub fn provider_of(graph: &Graph, from: ProviderAccess) -> Result<Arc<dyn Provid
         let unreadable = |why| OperatorError::new(codes::STATE_UNREADABLE, why);
         return Ok(Arc::new(match from {
             ProviderAccess::Manager => SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?,
-            ProviderAccess::Operator => SshProvider::of(&Revision::of(graph)?.spec),
+            ProviderAccess::Operator => SshProvider::of(&Revision::of(graph)?.spec)?,
         }));
     }
     if provider.kind != PROVIDER {

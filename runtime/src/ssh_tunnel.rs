@@ -13,6 +13,7 @@ use std::{io, thread};
 use kit_model::MemberSpec;
 use kit_swarm::{DEFAULT_SOCKET, Engine};
 use serde::{Deserialize, Serialize};
+use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 use crate::clock::{Clock as _, SystemClock};
@@ -48,6 +49,13 @@ pub(crate) const AS_ROOT: &str = "sh -c 'test \"$(id -u)\" = 0 || exec sudo -n \
 /// Environment variable with a program to use instead of `ssh`.
 const SSH_VARIABLE: &str = "KIT_SSH";
 
+/// Options of every login, whatever the configuration of ssh says: a machine gets no SSH agent, Kerberos ticket or X11 display. Root on a
+/// worker could log in to the managers with them.
+const NO_CREDENTIALS: [&str; 3] = ["-a", "-k", "-x"];
+
+/// Options that turn off the `RemoteForward`s of the configuration, which can carry an agent too. They would also turn off a tunnel.
+const NO_FORWARDINGS: [&str; 2] = ["-o", "ClearAllForwardings=yes"];
+
 /// Destination of a tunnel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Destination {
@@ -70,25 +78,110 @@ fn ssh_program() -> OsString {
 }
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
+///
+/// Logins come from files and from managers, and ssh passes them to a shell if it uses a jump host. So each constructor, and reading one as JSON,
+/// accepts only characters that mean nothing to a shell, to ssh or to Ansible.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "StoredLogin")]
 pub struct SshLogin {
-    /// Name or IP address.
-    pub host: String,
-    /// User.
-    pub user: Option<String>,
-    /// Port.
-    pub port: Option<u16>,
-    /// Jump host: `USER@HOST:PORT`.
-    pub jump: Option<String>,
+    host: String,
+    user: Option<String>,
+    port: Option<u16>,
+    jump: Option<String>,
+}
+
+/// Login in a file or in a manager's list of hosts, before it is checked.
+#[derive(Deserialize)]
+struct StoredLogin {
+    host: String,
+    user: Option<String>,
+    port: Option<u16>,
+    jump: Option<String>,
+}
+
+/// Reason why a login is refused.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum InvalidLogin {
+    /// The host is empty, or has other characters than a name or an IP address.
+    #[error("invalid SSH host {0:?}: expected a name or an IP address")]
+    Host(String),
+    /// The user is empty, or has special characters.
+    #[error("invalid SSH user {0:?}: expected letters, digits, `-`, `_` and `.`")]
+    User(String),
+    /// A stored login has a jump host. Only `--via` and the configuration of ssh may name one.
+    #[error("unexpected SSH jump host {0:?}: Kit never stores one")]
+    Jump(String),
+}
+
+impl From<InvalidLogin> for OperatorError {
+    fn from(error: InvalidLogin) -> Self {
+        Self::new(codes::NOT_REACHABLE, error.to_string())
+    }
+}
+
+impl TryFrom<StoredLogin> for SshLogin {
+    type Error = InvalidLogin;
+
+    fn try_from(login: StoredLogin) -> Result<Self, InvalidLogin> {
+        match login.jump {
+            Some(jump) => Err(InvalidLogin::Jump(jump)),
+            None => Self::direct(&login.host, login.user.as_deref(), login.port),
+        }
+    }
 }
 
 impl SshLogin {
+    /// Returns a login without a jump host.
+    pub(crate) fn direct(host: &str, user: Option<&str>, port: Option<u16>) -> Result<Self, InvalidLogin> {
+        if !is_plain(host, ":%") {
+            return Err(InvalidLogin::Host(host.to_owned()));
+        }
+        Self { host: host.to_owned(), user: None, port, jump: None }.with_user(user)
+    }
+
+    /// Returns the same login as another `user`, if that is set.
+    ///
+    /// # Errors
+    /// If the name has special characters.
+    pub fn with_user(self, user: Option<&str>) -> Result<Self, InvalidLogin> {
+        match user {
+            None => Ok(self),
+            // Users of a directory service have a domain.
+            Some(user) if is_plain(user, "@") => Ok(Self { user: Some(user.to_owned()), ..self }),
+            Some(user) => Err(InvalidLogin::User(user.to_owned())),
+        }
+    }
+
+    /// Returns the name or IP address.
+    #[must_use]
+    pub fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// Returns the user, unless ssh chooses it.
+    #[must_use]
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    /// Returns the port, unless ssh chooses it.
+    #[must_use]
+    pub const fn port(&self) -> Option<u16> {
+        self.port
+    }
+
+    /// Returns the jump host as `USER@HOST:PORT`.
+    #[must_use]
+    pub fn jump(&self) -> Option<&str> {
+        self.jump.as_deref()
+    }
+
     /// Returns the login to the machine at `ip`. The manager in `via` gives the default user, and is the jump host unless it `is_via` itself.
     ///
     /// # Errors
-    /// If `via` is not `ssh://USER@MANAGER`.
+    /// If `via` is not `ssh://USER@MANAGER`, or `user` has special characters.
     pub fn new(via: Option<&str>, is_via: bool, ip: IpAddr, user: Option<&str>) -> Result<Self, OperatorError> {
-        let mut login = Self { host: ip.to_string(), user: user.map(str::to_owned), port: None, jump: None };
+        let mut login = Self::direct(&ip.to_string(), user, None)?;
         let Some(via) = via else { return Ok(login) };
         let Destination { host, port, .. } = destination(via)?;
         let (user, name) = host.split_once('@').map_or((None, &*host), |(user, name)| (Some(user), name));
@@ -101,17 +194,15 @@ impl SshLogin {
         Ok(login)
     }
 
-    /// Returns the login to the host of a member, from its fields in `std/ssh`. None without an IP address.
-    #[must_use]
-    pub fn of_host(member: &MemberSpec) -> Option<Self> {
+    /// Returns the login to the host of a member at `ip`, from its fields in `std/ssh`.
+    ///
+    /// # Errors
+    /// If a field has special characters. A revision that a manager sends may have any.
+    pub fn of_host(member: &MemberSpec, ip: IpAddr) -> Result<Self, InvalidLogin> {
         let field = |name: &str| member.machine.properties.get(name);
-        let text = |name: &str| field(name)?.as_str().map(str::to_owned);
-        Some(Self {
-            host: text("host").or(member.ip.map(|ip| ip.to_string()))?,
-            user: text("user"),
-            port: field("port").and_then(|port| u16::try_from(port.as_int()?).ok()),
-            jump: None,
-        })
+        let text = |name: &str| field(name)?.as_str();
+        let port = field("port").and_then(|port| u16::try_from(port.as_int()?).ok());
+        Self::direct(text("host").unwrap_or(&ip.to_string()), text("user"), port)
     }
 
     /// Parses `ssh://USER@HOST:PORT`.
@@ -136,15 +227,17 @@ impl SshLogin {
         self.with(Command::new(ssh_program()))
     }
 
-    /// Returns the ssh command that never asks a question, with these `options` of `-o`. The first value of an option counts.
+    /// Returns the ssh command that never asks a question. `options` are arguments of ssh, and override the others.
     pub(crate) fn batch_command(&self, options: &[String]) -> Command {
         let mut ssh = Command::new(ssh_program());
-        ssh.args(options.iter().flat_map(|option| ["-o", option]));
+        // The first value of an option counts.
+        ssh.args(options);
         batch_mode(&mut ssh);
         self.with(ssh)
     }
 
     fn with(&self, mut ssh: Command) -> Command {
+        ssh.args(NO_CREDENTIALS).args(NO_FORWARDINGS);
         for (option, value) in [("-l", &self.user), ("-p", &self.port.map(|it| it.to_string())), ("-J", &self.jump)] {
             ssh.args(value.iter().flat_map(|value| [option, value]));
         }
@@ -347,7 +440,7 @@ impl SshTunnel {
 
 /// Runs a program at `host` with `ssh` and returns its output, or the reason of its failure.
 async fn remote_output(mut ssh: Command, host: &str, program: &str, input: Stdio) -> Result<Vec<u8>, String> {
-    ssh.args(["--", host, program]);
+    ssh.args(NO_FORWARDINGS).args(["--", host, program]);
     output_of(ssh, input).await
 }
 
@@ -445,6 +538,7 @@ pub(crate) async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> 
 /// Returns an ssh command that never asks a question, and shares no connection with others.
 fn ssh_to(program: &OsStr, destination: &Destination) -> Command {
     let mut command = Command::new(program);
+    command.args(NO_CREDENTIALS);
     batch_mode(&mut command);
     if let Some(port) = destination.port {
         command.args(["-p", &port.to_string()]);
@@ -508,7 +602,7 @@ fn private_directory() -> io::Result<Directory> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     #[test]
@@ -548,12 +642,53 @@ mod tests {
     fn login_jumps_through_the_manager() {
         let arguments = |via, is_via, user| {
             let ssh = SshLogin::new(via, is_via, [10, 0, 0, 7].into(), user).unwrap().command();
-            Vec::from_iter(ssh.get_args()).join(OsStr::new(" "))
+            let arguments = ssh.get_args().skip(NO_CREDENTIALS.len() + NO_FORWARDINGS.len());
+            Vec::from_iter(arguments).join(OsStr::new(" "))
         };
         let via = Some("ssh://admin@[fd00::1]:2222/run/d.sock");
         assert_eq!(arguments(None, false, None), "-- 10.0.0.7");
         assert_eq!(arguments(via, false, None), "-l admin -J admin@[fd00::1]:2222 -- 10.0.0.7");
         assert_eq!(arguments(via, true, Some("root")), "-l root -p 2222 -- fd00::1");
+    }
+
+    /// Returns the settings with which OpenSSH would run `command`, one a line, if the user's configuration is `configuration`.
+    pub(crate) fn settings_of(command: &Command, configuration: &str) -> String {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, configuration).unwrap();
+        // A later `-F` replaces this one.
+        let mut ssh = Command::new("ssh");
+        let output = ssh.args(["-G", "-F"]).arg(file.path()).args(command.get_args()).output().expect("ssh runs");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    #[test]
+    fn no_login_forwards_the_agent_of_the_operator() {
+        let configuration = "ForwardAgent yes\nForwardX11 yes\nRemoteForward /tmp/far.sock /tmp/near.sock\n";
+        let login = SshLogin::parse("ssh://admin@10.0.0.21").unwrap();
+        for command in [login.command(), login.as_root("true"), login.batch_command(&[])] {
+            let settings = settings_of(&command, configuration);
+            assert!(settings.contains("\nforwardagent no\n") && settings.contains("\nforwardx11 no\n"), "{settings}");
+            assert!(!settings.contains("far.sock"), "{settings}");
+        }
+        let mut tunnel = ssh_to(OsStr::new("ssh"), &destination("ssh://m1").unwrap());
+        assert!(settings_of(tunnel.arg("m1"), configuration).contains("\nforwardagent no\n"));
+    }
+
+    #[test]
+    fn stored_login_has_no_special_character_and_no_jump_host() {
+        let read = |json: &str| serde_json::from_str::<SshLogin>(json).map_err(|error| error.to_string());
+        let login = SshLogin::direct("fe80::1%eth0", Some("a.b@example.org"), Some(2222)).unwrap();
+        assert_eq!(read(&serde_json::to_string(&login).unwrap()), Ok(login));
+        for (json, error) in [
+            (r#"{"host": "m1;b"}"#, "invalid SSH host"),
+            (r#"{"host": "-v"}"#, "invalid SSH host"),
+            (r#"{"host": "m1", "user": "{{a}}"}"#, "invalid SSH user"),
+            (r#"{"host": "m1", "jump": "a b"}"#, "unexpected SSH jump host"),
+            (r#"{"host": "m1", "jump": "m2"}"#, "unexpected SSH jump host"),
+        ] {
+            assert!(read(json).unwrap_err().starts_with(error), "{json}");
+        }
     }
 
     /// Replacement for ssh that runs `script`, which knows both ends of the tunnel.
@@ -658,9 +793,10 @@ mod tests {
             String::from_utf8(tunnel(to).run_kitc([10, 0, 0, 2].into(), &["boot", "--state"]).await.unwrap()).unwrap()
         };
         let ran = run("ssh://admin@m1.example:2222").await;
-        assert!(ran.contains("-p 2222 -J admin@m1.example:2222 -- admin@10.0.0.2 sh -c"), "{ran}");
+        assert!(ran.contains("-p 2222 -J admin@m1.example:2222 "), "{ran}");
+        assert!(ran.contains(" -- admin@10.0.0.2 sh -c"), "{ran}");
         assert!(ran.trim_end().ends_with("sh /usr/local/bin/kitc boot --state"), "{ran}");
-        assert!(run("ssh://m1").await.contains("-J m1 -- 10.0.0.2 "));
+        assert!(run("ssh://m1").await.contains("-J m1 -o ClearAllForwardings=yes -- 10.0.0.2 "));
     }
 
     #[test]

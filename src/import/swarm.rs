@@ -127,8 +127,8 @@ fn member_id(hostname: &str, used: &mut BTreeSet<String>) -> String {
 
 /// Returns the cluster file. `login` is that of the manager that reported `swarm`.
 fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
-    let mut fields: Vec<String> = login.user.iter().map(|user| format!("user = {}", quoted(user))).collect();
-    fields.extend(login.port.map(|port| format!("port = {port}")));
+    let mut fields: Vec<String> = login.user().iter().map(|user| format!("user = {}", quoted(user))).collect();
+    fields.extend(login.port().map(|port| format!("port = {port}")));
     let mut text = format!(
         "## A Swarm that Kit took over.\n\nuse std/ssh\nuse std/swarm\n\n\
          cluster {{\nname = {}\nprovider = ssh.Provider {{}}\nleader = managers\n}}\n\n\
@@ -143,7 +143,7 @@ fn describe(swarm: &FoundSwarm, login: &SshLogin, name: &str) -> String {
         for node in swarm.nodes.iter().filter(|node| node.is_manager == is_manager && is_listed(node)) {
             let ip = node.ip.map(|ip| ip.to_string()).unwrap_or_default();
             let host =
-                (node.id == swarm.manager && login.host != ip).then(|| format!(", host = {}", quoted(&login.host)));
+                (node.id == swarm.manager && login.host() != ip).then(|| format!(", host = {}", quoted(login.host())));
             let id = quoted(&member_id(&node.hostname, &mut used));
             let _ = writeln!(members, "member {id} {{ ip = {ip}{} }}", host.unwrap_or_default());
         }

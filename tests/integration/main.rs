@@ -13,6 +13,7 @@ mod emacs;
 mod examples;
 mod formats;
 mod listen;
+mod logins;
 mod managers;
 mod metadata;
 mod nvim;

@@ -18,6 +18,7 @@ use super::eval_stack::Task;
 use super::loop_cache::Invariants;
 use super::{ErrorSite, Evaluator, LeaderGroup, MAX_ELEMENTS, Mode, RecordedGroup, RecordedValues, Slot};
 use crate::codes;
+use crate::disclosure::sent_fields;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId, Program, ROLE_VARIABLES};
 use crate::names::{Name, own};
 use crate::types::Ty;
@@ -1113,6 +1114,8 @@ impl<'a> Evaluator<'a> {
         if let Some((name, position)) = power {
             self.check_script_variables(name, &base[position]);
         }
+        let login_fields = sent_fields(&program.path_of(kind)).iter().filter_map(|name| program.names.find(name));
+        let login_fields: Vec<_> = login_fields.filter_map(|name| Some((name, schema.position(name)?))).collect();
         // The stack has the fields of the group; those of each member replace them in turn.
         let bottom = self.stack.len();
         self.stack.extend_from_slice(base);
@@ -1127,6 +1130,10 @@ impl<'a> Evaluator<'a> {
             let Some(member) = self.member_value(def, index) else { continue };
             self.check_identity_is_known(def, index, own::IP, &member.ip);
             self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
+            for (name, position) in &login_fields {
+                let own = member.overrides.iter().find(|(at, _)| at == position).map(|(_, value)| value);
+                self.check_identity_is_known(def, index, *name, own.unwrap_or(&base[*position]));
+            }
             let outer = std::mem::replace(&mut self.base, bottom);
             let mut changed = pinned;
             self.is_quiet = is_quiet || member.overrides.iter().any(|(_, value)| value.has_runtime_value());
@@ -1186,7 +1193,7 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Reports an IP or a volume of a member that depends on a data source.
+    /// Reports an IP, a volume or a login of a member that depends on a data source.
     fn check_identity_is_known(&mut self, def: DefRef, index: u32, field: Name, value: &Value) {
         if !matches!(value.data, Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_)) {
             return;

@@ -40,7 +40,7 @@ pub(crate) struct SshBackend {
 impl SshBackend {
     /// Returns the backend of the cluster of `graph`, without any request.
     pub(crate) fn of(graph: &Graph, clusters: &Path) -> Result<Self, OperatorError> {
-        Ok(Self::at(&graph.cluster.name, targets_of(&Revision::of(graph)?.spec), clusters))
+        Ok(Self::at(&graph.cluster.name, targets_of(&Revision::of(graph)?.spec)?, clusters))
     }
 
     /// Returns the backend of a cluster from its directory.

@@ -19,7 +19,9 @@ use super::protocol::{NOT_ENROLLED, PREFIX, READY, Report, Request};
 use crate::boot::HOST_RECORD;
 use crate::machine::BOOT_DOCUMENT;
 use crate::own_program::KITC;
-use crate::ssh_tunnel::{AS_ROOT, MAX_FILE_BYTES, MAX_STDERR_BYTES, SshLogin, all_of, held, last_error_line};
+use crate::ssh_tunnel::{
+    AS_ROOT, InvalidLogin, MAX_FILE_BYTES, MAX_STDERR_BYTES, SshLogin, all_of, held, last_error_line,
+};
 
 /// File with a manager's private key, in the directory of the boot document. It never leaves its host.
 pub(super) const MANAGER_KEY: &str = "id_ed25519";
@@ -67,26 +69,34 @@ pub(super) enum Route {
 
 impl Route {
     /// Returns the route from the manager at `own` to the host at `ip`. `document` is the path of the manager's boot document.
-    pub(super) fn from_manager(document: &Path, own: IpAddr, ip: IpAddr, host: &HostEntry) -> Self {
+    pub(super) fn from_manager(
+        document: &Path,
+        own: IpAddr,
+        ip: IpAddr,
+        host: &HostEntry,
+    ) -> Result<Self, InvalidLogin> {
         if ip == own {
-            return Self::Local;
+            return Ok(Self::Local);
         }
         let file = |name: &str| document.with_file_name(name).display().to_string();
         let options = [
-            format!("IdentityFile={}", file(MANAGER_KEY)),
-            format!("UserKnownHostsFile={}", file(KNOWN_HOSTS)),
-            format!("HostKeyAlias={ip}"),
+            // Only the keys that an operator has read count: nothing of this machine's own configuration or known hosts.
+            "-F/dev/null".to_owned(),
+            "-oGlobalKnownHostsFile=/dev/null".to_owned(),
+            format!("-oUserKnownHostsFile={}", file(KNOWN_HOSTS)),
+            format!("-oHostKeyAlias={ip}"),
+            format!("-oIdentityFile={}", file(MANAGER_KEY)),
             // The key is valid only from this address.
-            format!("BindAddress={own}"),
+            format!("-oBindAddress={own}"),
         ];
         let fixed = ["IdentitiesOnly=yes", "IdentityAgent=none", "StrictHostKeyChecking=yes", "UpdateHostKeys=no"];
-        let login = SshLogin { host: ip.to_string(), user: Some(host.user.clone()), port: Some(host.port), jump: None };
-        Self::Manager(login, options.into_iter().chain(fixed.map(str::to_owned)).collect())
+        let login = SshLogin::direct(&ip.to_string(), Some(&host.user), Some(host.port))?;
+        Ok(Self::Manager(login, options.into_iter().chain(fixed.map(|option| format!("-o{option}"))).collect()))
     }
 
     /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record says so: it may have no `kitc`.
     fn command(&self, enrolls: bool) -> Command {
-        let connect = format!("ConnectTimeout={CONNECT_S}");
+        let connect = format!("-oConnectTimeout={CONNECT_S}");
         match self {
             Self::Local => {
                 let mut command = Command::new(KITC);
@@ -245,5 +255,32 @@ impl Connection {
                 Err(_) => return Err(no_answer(READ_TIMEOUT)),
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ssh::host_list::tests::{ip, three_hosts};
+    use crate::ssh_tunnel::tests::settings_of;
+
+    fn route_to(host: &HostEntry) -> Result<Route, InvalidLogin> {
+        Route::from_manager(Path::new("/kit/boot.json"), ip(1), ip(2), host)
+    }
+
+    #[test]
+    fn manager_trusts_only_the_host_keys_of_the_list() {
+        let command = route_to(&three_hosts().hosts[&ip(2)]).unwrap().command(false);
+        let settings = settings_of(&command, "HostName elsewhere.invalid\nKnownHostsCommand /bin/true\n");
+        for line in ["hostname 10.0.0.2", "globalknownhostsfile /dev/null", "userknownhostsfile /kit/known_hosts"] {
+            assert!(settings.lines().any(|setting| setting == line), "{line}: {settings}");
+        }
+        assert!(!settings.contains("knownhostscommand"), "{settings}");
+    }
+
+    #[test]
+    fn manager_refuses_a_user_with_special_characters() {
+        let host = HostEntry { user: "a;b".to_owned(), ..three_hosts().hosts[&ip(2)].clone() };
+        assert_eq!(route_to(&host), Err(InvalidLogin::User("a;b".to_owned())));
     }
 }

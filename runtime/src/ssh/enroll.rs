@@ -81,7 +81,7 @@ fn power_of(spec: &Spec, address: &Address) -> Result<Option<String>, String> {
 impl SshProvider {
     /// Finds the hosts of `spec` that Kit is not running on yet, and checks them. Changes nothing.
     pub(super) async fn compare_hosts(&self, spec: &Spec) -> Result<HostComparison, String> {
-        let targets = targets_of(spec);
+        let targets = targets_of(spec).map_err(|error| error.to_string())?;
         held(&self.targets).extend(targets.clone());
         let (list, reports) = match self.observe().await? {
             Some((list, reports)) => (Some(list), reports),
@@ -167,7 +167,7 @@ impl SshProvider {
         }
         all_errors(errors)?;
         let mut changed: Vec<IpAddr> = new.keys().copied().collect();
-        for (ip, target) in targets_of(spec) {
+        for (ip, target) in targets_of(spec).map_err(|error| error.to_string())? {
             let has_other_login = list.hosts.get(&ip).is_some_and(|host| host.login != target.login);
             if has_other_login && !new.contains_key(&ip) {
                 match async { self.record(&list.uid, ip, &target, &Facts::of(&target.login).await?).await }.await {
@@ -338,7 +338,7 @@ impl SshProvider {
     /// Removes hosts from the list that `spec` does not have and that have stopped or do not answer.
     pub(super) async fn prune(&self, spec: &Spec, step: StepLog<'_>) -> Result<(), String> {
         let Some((before, reports)) = self.observe().await? else { return Ok(()) };
-        let (targets, mut list) = (targets_of(spec), before.clone());
+        let (targets, mut list) = (targets_of(spec).map_err(|error| error.to_string())?, before.clone());
         let has_ended =
             |ip: &IpAddr| own_report(&before, *ip, &reports).is_none_or(|it| it.record.live_machine().is_none());
         list.hosts.retain(|ip, _| targets.contains_key(ip) || !has_ended(ip));

@@ -111,7 +111,7 @@ pub(super) mod tests {
         let host = |(last, address): (u8, &str)| {
             let entry = HostEntry {
                 address: address.into(),
-                login: SshLogin { host: ip(last).to_string(), user: None, port: None, jump: None },
+                login: SshLogin::direct(&ip(last).to_string(), None, None).unwrap(),
                 user: "admin".to_owned(),
                 port: 22,
                 host_keys: vec![key(&format!("HOST{last}"))],
@@ -140,5 +140,13 @@ pub(super) mod tests {
         let copy = list.copy_for(ip(2));
         assert_eq!(Vec::from_iter(copy.hosts.keys().copied()), [ip(1), ip(2)]);
         assert!(copy.hosts.values().all(|host| host.power.is_none()));
+    }
+
+    #[test]
+    fn list_with_a_jump_host_is_refused() {
+        let mut list = serde_json::to_value(three_hosts()).unwrap();
+        assert_eq!(serde_json::from_value::<HostList>(list.clone()).unwrap(), three_hosts());
+        list["hosts"]["10.0.0.2"]["login"]["jump"] = "a b".into();
+        assert!(serde_json::from_value::<HostList>(list).is_err());
     }
 }

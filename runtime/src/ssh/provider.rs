@@ -21,7 +21,7 @@ use super::host_list::{HostEntry, HostList};
 use super::protocol::{Change, HostRecord, NewMachine, Report, Request, VolumeTags, refusal};
 use crate::boot::HOST_RECORD;
 use crate::clock::{Clock as _, SystemClock};
-use crate::ssh_tunnel::{SshLogin, held};
+use crate::ssh_tunnel::{InvalidLogin, SshLogin, held};
 
 /// Errors of OpenSSH for a server that runs.
 const REFUSED_LOGIN: [&str; 2] = ["Host key verification failed", "Permission denied ("];
@@ -38,12 +38,15 @@ pub(super) struct Target {
 }
 
 /// Returns the hosts of a revision.
-pub(super) fn targets_of(spec: &Spec) -> BTreeMap<IpAddr, Target> {
-    let targets = spec.members.values().filter_map(|member| {
+pub(super) fn targets_of(spec: &Spec) -> Result<BTreeMap<IpAddr, Target>, InvalidLogin> {
+    let mut targets = BTreeMap::new();
+    for member in spec.members.values() {
+        let Some(ip) = member.ip else { continue };
         let is_manager = spec.leader.as_ref() == Some(&member.group);
-        Some((member.ip?, Target { address: member.address.clone(), login: SshLogin::of_host(member)?, is_manager }))
-    });
-    targets.collect()
+        let login = SshLogin::of_host(member, ip)?;
+        targets.insert(ip, Target { address: member.address.clone(), login, is_manager });
+    }
+    Ok(targets)
 }
 
 /// Hosts of one cluster.
@@ -67,8 +70,8 @@ pub(super) fn error(message: impl Into<String>) -> ProviderError {
 
 impl SshProvider {
     /// Returns the provider for an operator who has the revision `spec`.
-    pub(crate) fn of(spec: &Spec) -> Self {
-        Self::new(&spec.cluster, targets_of(spec))
+    pub(crate) fn of(spec: &Spec) -> Result<Self, InvalidLogin> {
+        Ok(Self::new(&spec.cluster, targets_of(spec)?))
     }
 
     pub(super) fn new(cluster: &str, targets: BTreeMap<IpAddr, Target>) -> Self {
@@ -120,7 +123,7 @@ impl SshProvider {
     fn route(&self, ip: IpAddr) -> Result<Route, String> {
         let listed = held(&self.list).as_ref().and_then(|list| list.hosts.get(&ip).cloned());
         Ok(match (&self.manager, listed) {
-            (Some((own, document)), Some(host)) => Route::from_manager(document, *own, ip, &host),
+            (Some((own, document)), Some(host)) => Route::from_manager(document, *own, ip, &host).map_err(|error| error.to_string())?,
             _ => Route::Operator(self.login(ip)?),
         })
     }
