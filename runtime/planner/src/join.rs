@@ -267,6 +267,10 @@ pub fn redeem(
     if is_redeemed && (!joins || state.tokens_used.contains(&role)) {
         return Ok(TicketAccepted { role, journal: None });
     }
+    // `setup` runs before Docker. Afterwards the nonce is forgotten, and any process that can read the user data could use the ticket again.
+    if !joins && nodes.nodes_of(address).any(|node| is_node_of(node, address, request.generation)) {
+        return Err(TicketRejected::Denied(JoinDenied::Listed));
+    }
     let mut next = Box::new(state.clone());
     next.redeemed.retain(|address, redeemed| is_joining(state, nodes, address, redeemed, policy, now));
     if !is_redeemed && role == NodeRole::Worker && next.redeemed.len() >= MAX_JOINING {

@@ -20,11 +20,20 @@ use super::certificate::{KnownCas, NodeCertificate};
 use super::program;
 use super::wire::{Answer, ReadError, Request, read_request, write_answer};
 
-/// Maximum number of connections: three times the number of machines that may join at once. More wait in the kernel.
-const MAX_CONNECTIONS: usize = 64;
+/// Maximum number of open connections, with those that wait for a place: half of the usual limit of file descriptors.
+pub(super) const MAX_OPEN: usize = 512;
+
+/// Maximum number of requests that are answered at once: three times the number of machines that may join at once.
+pub(super) const MAX_REQUESTS: usize = 64;
+
+/// Maximum number of downloads at once. Each may take minutes, so they have places of their own.
+pub(super) const MAX_DOWNLOADS: usize = 64;
+
+/// Time for which a connection waits for a place. Its client has given up by then.
+const PLACE_WITHIN: Duration = Duration::from_secs(300);
 
 /// Maximum number of connections from one IP address. A machine needs one, and a second after a timeout.
-const MAX_PER_IP: usize = 4;
+pub(super) const MAX_PER_IP: usize = 4;
 
 /// Timeout for the TLS handshake and the request.
 const REQUEST_WITHIN: Duration = Duration::from_secs(5);
@@ -50,6 +59,11 @@ pub(crate) trait JoinHandler: Send + Sync {
     /// Reports a connection without a valid request.
     fn rejected(&self, from: IpAddr, why: Rejected);
 
+    /// True if connections from this IP address need none of the shared places, so that others cannot keep them out.
+    fn is_reserved(&self, _from: IpAddr) -> bool {
+        false
+    }
+
     /// Returns the path of the `kitc` with this SHA-256, which new machines download. None if this manager does not have it.
     fn program(&self, _sha256: &str) -> Option<PathBuf> {
         None
@@ -71,6 +85,8 @@ pub(crate) enum Rejected {
     Invalid(String),
     #[error("more than {MAX_PER_IP} open connections")]
     TooMany,
+    #[error("other machines have {MAX_OPEN} open connections")]
+    Full,
 }
 
 impl Rejected {
@@ -83,19 +99,19 @@ impl Rejected {
             Self::TooSlow => "too-slow",
             Self::Invalid(_) => "garbage",
             Self::TooMany => "too-many-connections",
+            Self::Full => "full",
         }
     }
 }
 
 /// Serves requests on `listener` with the node's certificate in `certificates`. `handler` decides about them. Runs until it is dropped.
 pub(crate) async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dyn JoinHandler>) {
-    let free = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    let [open, requests, downloads] = [MAX_OPEN, MAX_REQUESTS, MAX_DOWNLOADS].map(|max| Arc::new(Semaphore::new(max)));
     let limits = Arc::new(ConnectionLimits::default());
     let certificates: Arc<Path> = certificates.into();
     let cas = Arc::new(KnownCas::default());
     let mut answering = tokio::task::JoinSet::new();
     loop {
-        let Ok(permit) = Arc::clone(&free).acquire_owned().await else { return };
         while answering.try_join_next().is_some() {}
         // The next request reports an error.
         let _ = cas.update(&certificates);
@@ -109,10 +125,24 @@ pub(crate) async fn serve(listener: TcpListener, certificates: PathBuf, handler:
             handler.rejected(from, Rejected::TooMany);
             continue;
         };
+        let is_reserved = handler.is_reserved(from);
+        let Ok(permit) = (!is_reserved).then(|| Arc::clone(&open).try_acquire_owned()).transpose() else {
+            handler.rejected(from, Rejected::Full);
+            continue;
+        };
         let (certificates, cas, handler) = (Arc::clone(&certificates), Arc::clone(&cas), Arc::clone(&handler));
+        let (requests, downloads) = (Arc::clone(&requests), Arc::clone(&downloads));
         answering.spawn(async move {
-            let _held: (Connection, OwnedSemaphorePermit) = (connection, permit);
-            if program::is_http(&stream).await {
+            let _held: (Connection, Option<OwnedSemaphorePermit>) = (connection, permit);
+            let is_download = program::is_http(&stream).await;
+            let places = if is_download { &downloads } else { &requests };
+            let _place = if is_reserved {
+                None
+            } else {
+                let Ok(place) = timeout(PLACE_WITHIN, places.acquire()).await else { return };
+                place.ok()
+            };
+            if is_download {
                 return program::serve(stream, &handler).await;
             }
             if let Err(why) = answer(stream, from, &certificates, &cas, &*handler).await {

@@ -13,9 +13,10 @@ use rcgen::{
     KeyPair, KeyUsagePurpose,
 };
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::task::JoinHandle;
 
+use super::server::{MAX_DOWNLOADS, MAX_OPEN, MAX_PER_IP};
 use super::wire::MAX_REQUEST_BYTES;
 use super::{Answer, JoinGrant, JoinHandler, JoinRequestError, Rejected, Request, ask, serve};
 
@@ -85,6 +86,9 @@ fn pin(ca: &Ca) -> SwarmPin {
     }
 }
 
+/// Address of a member with a reserved place.
+const RESERVED: IpAddr = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 200));
+
 /// Handler that accepts and records all requests.
 #[derive(Default)]
 struct Recorder {
@@ -111,7 +115,14 @@ impl JoinHandler for Recorder {
         self.rejected.lock().unwrap().push(why.code());
     }
 
+    fn is_reserved(&self, from: IpAddr) -> bool {
+        from == RESERVED
+    }
+
     fn program(&self, sha256: &str) -> Option<PathBuf> {
+        if sha256 == "large" {
+            return std::env::current_exe().ok();
+        }
         (sha256 == "a0").then(|| concat!(env!("CARGO_MANIFEST_DIR"), "/src/join_protocol/tests.rs").into())
     }
 }
@@ -323,6 +334,40 @@ async fn open_connections_are_limited_by_address() {
     drop(held);
     manager.rejected(5).await;
     assert_eq!(manager.ask().await, Ok(granted()));
+}
+
+/// Opens `count` connections from several addresses. Each asks for a file that is larger than the buffers of its socket, and reads nothing.
+async fn stalled_downloads(manager: &Manager, count: usize) -> Vec<TcpStream> {
+    let mut streams = Vec::new();
+    for number in 0..count {
+        let from = Ipv4Addr::new(127, 0, 1, u8::try_from(1 + number / MAX_PER_IP).unwrap());
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind((from, 0).into()).unwrap();
+        let mut stream = socket.connect(manager.at).await.unwrap();
+        stream.write_all(b"GET /kitc/large HTTP/1.1\r\nHost: m1\r\n\r\n").await.unwrap();
+        streams.push(stream);
+    }
+    streams
+}
+
+#[tokio::test]
+async fn stalled_downloads_do_not_stop_requests() {
+    let manager = Manager::with(&ca(), &MANAGER).await;
+    let _downloads = stalled_downloads(&manager, MAX_DOWNLOADS + 1).await;
+    assert_eq!(manager.ask().await, Ok(granted()));
+}
+
+#[tokio::test]
+async fn reserved_address_is_answered_while_all_places_are_taken() {
+    // Both ends of each connection are in this process.
+    let mut files = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+    files.current = files.maximum;
+    rustix::process::setrlimit(rustix::process::Resource::Nofile, files).unwrap();
+    let manager = Manager::with(&ca(), &MANAGER).await;
+    let _downloads = stalled_downloads(&manager, MAX_OPEN).await;
+    assert!(matches!(manager.ask().await, Err(JoinRequestError::Broken(_))));
+    assert_eq!(manager.rejected(1).await, ["full"]);
+    assert_eq!(ask(manager.at, Some(RESERVED), &manager.pin, &request()).await, Ok(granted()));
 }
 
 #[tokio::test]

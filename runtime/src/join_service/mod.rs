@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_graph::SecretText;
-use kit_model::{Address, BootDocument, Level, NodeRole, Policy, Spec, SwarmPin, TicketKey};
+use kit_model::{Address, BootDocument, Level, NodeRole, Policy, Role, Spec, SwarmPin, TicketKey};
 use kit_swarm::ManagerEngine;
 use tokio::net::TcpListener;
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -35,8 +35,8 @@ const LISTEN_EVERY: Duration = Duration::from_secs(5);
 /// Pause before a restart after a panic.
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
-/// Maximum number of waiting requests, the same as that of connections.
-const MAX_WAITING: usize = 64;
+/// Maximum number of waiting requests: far more than the shared places of the server, so that those from reserved addresses fit too.
+const MAX_WAITING: usize = 512;
 
 /// Tokens and keys in the Swarm.
 #[async_trait]
@@ -126,7 +126,7 @@ impl JoinService {
             Arc::clone(&refusals),
             self.findings.clone(),
         );
-        let counter = Arc::new(JoinQueue { requests: asked, refusals });
+        let counter = Arc::new(JoinQueue { requests: asked, refusals, spec: join_worker.watch_spec() });
         // Both end together.
         tokio::join!(join_worker.work(asking), join_protocol::serve(listener, self.certificates.clone(), counter));
     }
@@ -156,6 +156,8 @@ impl JoinService {
 pub(crate) struct JoinQueue {
     pub(crate) requests: mpsc::Sender<QueuedRequest>,
     pub(crate) refusals: Arc<Refusals>,
+    /// The last known revision.
+    pub(crate) spec: watch::Receiver<Arc<Spec>>,
 }
 
 #[async_trait]
@@ -172,6 +174,14 @@ impl JoinHandler for JoinQueue {
 
     fn rejected(&self, from: IpAddr, why: Rejected) {
         self.refusals.emit(None, from, why.code(), &why.to_string());
+    }
+
+    /// Kit repairs a stateful member that stops reporting, and needs its managers most. Workers are left out, because any task can use their address.
+    fn is_reserved(&self, from: IpAddr) -> bool {
+        let spec = self.spec.borrow();
+        let groups = spec.groups.values().filter(|group| matches!(group.role, Role::Manager | Role::Stateful));
+        let mut members = groups.flat_map(|group| &group.members).filter_map(|address| spec.members.get(address));
+        members.any(|member| member.ip == Some(from))
     }
 
     fn program(&self, sha256: &str) -> Option<PathBuf> {

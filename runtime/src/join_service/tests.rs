@@ -347,7 +347,7 @@ impl TestService {
         let serving = join_protocol::serve(
             listener,
             directory.path().to_owned(),
-            Arc::new(JoinQueue { requests: asked, refusals }) as _,
+            Arc::new(JoinQueue { requests: asked, refusals, spec: join_worker.watch_spec() }) as _,
         );
         let running = vec![tokio::spawn(join_worker.work(asking)), tokio::spawn(serving)];
         Self { world, at, pin, findings, running, _directory: directory }
@@ -573,6 +573,17 @@ async fn machine_gets_only_the_secrets_of_its_setup() {
         reported.contains("got the secrets of its setup script: token") && !reported.contains(SECRET),
         "{reported}"
     );
+}
+
+#[tokio::test]
+async fn ticket_gets_no_secrets_once_its_node_is_listed() {
+    let service = TestService::begin().await;
+    let worker = |nonce: u8| request("workers.1", ("workers.1", 4), nonce);
+    assert!(matches!(service.ask(7, &worker(1)).await, Answer::Granted(_)));
+    service.world.nodes.lock().unwrap().nodes.push(node("workers.1"));
+    // The rotation of the join token forgets the nonce, while the operation is still open.
+    service.journal(|state| *state = *kit_planner::tokens_rotated(state, &[NodeRole::Worker].into())).await;
+    assert_eq!(service.refused(7, &worker(2).for_secrets()).await.0, "listed");
 }
 
 #[tokio::test]

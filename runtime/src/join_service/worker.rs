@@ -16,7 +16,7 @@ use kit_planner::{
     service_reports, tokens_rotated, tokens_to_rotate,
 };
 use kit_swarm::failpoints::{Point, fail_point};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::boot_reports::BootReports;
@@ -73,6 +73,8 @@ pub(crate) struct JoinWorker {
     tokens: Arc<dyn Tokens>,
     /// The specification, with the managers.
     spec: Arc<Spec>,
+    /// The same, for the server.
+    shared_spec: watch::Sender<Arc<Spec>>,
     specs: Vec<(RevisionId, Arc<Spec>)>,
     policy: Policy,
     reporter: Arc<EventReporter>,
@@ -93,7 +95,13 @@ impl JoinWorker {
         refusals: Arc<Refusals>,
         boot_reports: BootReports,
     ) -> Self {
-        Self { own, context, tokens, spec, specs: Vec::new(), policy, reporter, refusals, boot_reports, key: None }
+        let (shared_spec, specs) = (watch::Sender::new(Arc::clone(&spec)), Vec::new());
+        Self { own, context, tokens, spec, shared_spec, specs, policy, reporter, refusals, boot_reports, key: None }
+    }
+
+    /// Returns the last revision that this worker has read, now and later.
+    pub(crate) fn watch_spec(&self) -> watch::Receiver<Arc<Spec>> {
+        self.shared_spec.subscribe()
     }
 
     /// Runs until the queue is closed.
@@ -119,6 +127,7 @@ impl JoinWorker {
                         waiting.push(next);
                     }
                     self.answer_batch(waiting).await;
+                    self.shared_spec.send_replace(Arc::clone(&self.spec));
                     sleep(ROUND_EVERY).await;
                 }
                 Ok(None) => return,
