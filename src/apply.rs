@@ -9,9 +9,9 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use kit_graph::{Graph, parse_duration_ms};
 use kit_lang::Code;
-use kit_model::{Address, Role, Spec};
+use kit_model::{Address, Hook, Role, Spec};
 use kit_runtime::{
-    BOOT_DOCUMENT, ControllerExit, ControllerSet, DryRun, EventRecord, EventSink, IfRunning, ManagerBackend, Operator,
+    BOOT_DOCUMENT, ControllerExit, ControllerSet, DryRun, EventRecord, EventSink, Hooks, IfRunning, ManagerBackend, Operator,
     OperatorError, Progress as _, Revision, ThisMachine,
 };
 
@@ -24,6 +24,7 @@ use crate::failure::Failure;
 use crate::formats::Format;
 use crate::inputs::InputArgs;
 use crate::log::{LogOptions, LoggedEvents};
+use crate::printable::printable_line;
 use crate::progress::ProgressLine;
 use crate::status_server::{Listen, Listener, serve};
 use crate::{commit, confirm, interrupt, plan, remote, status, watch_exit};
@@ -80,6 +81,10 @@ pub(crate) struct Apply {
     #[arg(long)]
     watch: bool,
 
+    /// Let controllers in this terminal run the file's autoscaling hooks, with your rights
+    #[arg(long)]
+    run_hooks: bool,
+
     /// Run only the controller of this manager, such as managers.m1
     #[arg(long = "as", value_name = "MEMBER", requires = "watch")]
     controller: Option<String>,
@@ -122,6 +127,7 @@ impl Apply {
             yes,
             allow_outage: false,
             watch: false,
+            run_hooks: false,
             controller: None,
             listen: Listen::default(),
             no_follow: false,
@@ -155,6 +161,29 @@ impl Apply {
                 Ok(exit)
             }
         }
+    }
+
+    /// Returns whether the controllers of this process run hooks. Without a file, it is the service of a manager.
+    const fn hooks(&self) -> Hooks {
+        if self.run_hooks || self.file.is_none() { Hooks::Run } else { Hooks::Refuse }
+    }
+
+    /// Shows the hooks of a simulated cluster, because its controllers run on this computer.
+    fn show_hooks(&self, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
+        let when = if self.run_hooks { "runs on this computer" } else { "runs only with --run-hooks, on this computer" };
+        for group in spec.groups.values().filter(|_| kit_runtime::is_simulated(&spec.provider.kind)) {
+            let Some(autoscale) = &group.autoscale else { continue };
+            let hook = match &autoscale.hook {
+                Hook::Command(script) => {
+                    let variables = script.variables.iter().map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
+                    Vec::from_iter(variables.chain([script.text.trim().to_owned()])).join("; ")
+                }
+                Hook::Prometheus { url, query } => format!("query {url} for {query}"),
+            };
+            let warning = format!("the autoscaling hook of {} {when}: {hook}", group.name);
+            writeln!(console.err(), "warning: {}", printable_line(&warning))?;
+        }
+        Ok(())
     }
 
     /// Returns the operator for the cluster. Creates the cluster's state on this machine if it is missing.
@@ -250,7 +279,7 @@ impl Apply {
     ) -> Result<Exit, Failure> {
         let events = events(self.format);
         let members = [member];
-        let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Exit)?;
+        let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Exit, self.hooks())?;
         let _serving = serve(listener, operator, spec, &members)?;
         tokio::select! {
             () = interrupt::received() => {
@@ -308,6 +337,7 @@ impl Apply {
                 console.flush()?;
             }
             compiled.warn(console);
+            self.show_hooks(&revision.spec, console)?;
             plan::refused(&planned)?;
             let changes = !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
             if changes {
@@ -326,7 +356,7 @@ impl Apply {
             let events = events(self.format);
             let mut members = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
             members.retain(|member| operator.backend.hosts(member));
-            let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Wait)?;
+            let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Wait, self.hooks())?;
             let _serving = serve(listener, &operator, &revision.spec, &members)?;
             if operator.backend.is_provider_api_only() {
                 let begins = async {

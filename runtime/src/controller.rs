@@ -26,6 +26,7 @@ use tracing::{Instrument as _, debug, info_span};
 
 use crate::clock::Clock;
 use crate::event_log::{EventLog, EventRecord, EventSink, report};
+use crate::hook::{self, Hooks};
 use crate::request_log::logged;
 use crate::state_directory::StateDirectory;
 use crate::status_file::{MemoryFile, StatusFile};
@@ -48,6 +49,8 @@ pub struct Controller {
     pub policy: Policy,
     /// Receiver of its events, in addition to the log in its directory.
     pub events: Arc<dyn EventSink>,
+    /// Whether it may run autoscaling hooks.
+    pub hooks: Hooks,
 }
 
 /// Reason why a controller ended.
@@ -230,7 +233,7 @@ impl Controller {
                 match effect {
                     Effect::Report(report) => self.emit(&log, report),
                     Effect::WakeAt { boot_ms } => wake_ms = Some(boot_ms),
-                    effect => reconcile.in_scope(|| effects_running.begin(&executor, effect)),
+                    effect => reconcile.in_scope(|| effects_running.begin(&executor, self.hooks, effect)),
                 }
             }
             let now = self.context.clock.now();
@@ -258,7 +261,7 @@ struct RunningEffects {
 }
 
 impl RunningEffects {
-    fn begin(&mut self, executor: &Arc<Executor>, effect: Effect) {
+    fn begin(&mut self, executor: &Arc<Executor>, hooks: Hooks, effect: Effect) {
         let executor = Arc::clone(executor);
         let died = || "kitc crashed because of a bug".to_owned();
         let (task, on_panic) = match effect {
@@ -294,7 +297,13 @@ impl RunningEffects {
             ),
             Effect::RunHook { id, run } => {
                 let limit = Duration::from_millis(kit_model::HOOK_TIMEOUT_MS);
-                let answer = async move { Event::HookAnswered(id, crate::hook::run(&run, limit).await) };
+                let answer = async move {
+                    let value = match hooks {
+                        Hooks::Run => hook::run(&run, limit).await,
+                        Hooks::Refuse => Err(hook::REFUSED.to_owned()),
+                    };
+                    Event::HookAnswered(id, value)
+                };
                 (self.tasks.spawn(answer), Event::HookAnswered(id, Err(died())))
             }
             // The caller executes these at once.

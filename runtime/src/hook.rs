@@ -21,6 +21,18 @@ const MAX_BYTES: usize = 64 << 10;
 /// Maximum length of a quoted error of Prometheus.
 const MAX_ERROR_CHARS: usize = 300;
 
+/// Permission of a controller to run hooks. They are code of the file's author, who has no rights on the operator's computer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Hooks {
+    /// The controller is the service of a manager, or the operator allowed it.
+    Run,
+    /// Each hook fails without running, so the count of its group stays.
+    Refuse,
+}
+
+/// Error of a hook with [`Hooks::Refuse`].
+pub(crate) const REFUSED: &str = "its hook would run on your computer; add --run-hooks to `kitc apply` to allow that";
+
 /// Runs a hook for at most `limit`. Returns its value, or the error for `kitc status`.
 pub(crate) async fn run(run: &HookRun, limit: Duration) -> Result<String, String> {
     let too_long = |what: &str| Err(format!("{what} did not answer within {} s", limit.as_secs()));

@@ -57,6 +57,7 @@ pub use event_log::{EVENTS, EventLog, EventReader, EventRecord, EventSink, FORME
 pub use file_lock::FileLock;
 pub use file_store::{FileStore, MAX_REVISION_BYTES, RETAINED_REVISIONS};
 pub use join_service::JoinService;
+pub use hook::Hooks;
 pub use kit_planner::Resume;
 pub use kit_swarm::{Engine, engine_socket};
 pub use local_controllers::ControllerSet;

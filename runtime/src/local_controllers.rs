@@ -13,6 +13,7 @@ use crate::codes;
 use crate::controller::{Controller, ControllerExit, IfRunning};
 use crate::error::OperatorError;
 use crate::event_log::EventSink;
+use crate::hook::Hooks;
 use crate::state_directory::StateDirectory;
 
 /// Controllers that run in this process.
@@ -20,6 +21,7 @@ pub struct ControllerSet {
     backend: Arc<dyn ClusterBackend>,
     events: Arc<dyn EventSink>,
     if_running: IfRunning,
+    hooks: Hooks,
     members: BTreeSet<Address>,
     tasks: JoinSet<(Address, io::Result<ControllerExit>)>,
     stop: watch::Sender<bool>,
@@ -35,9 +37,11 @@ impl ControllerSet {
         members: &[Address],
         events: &Arc<dyn EventSink>,
         if_running: IfRunning,
+        hooks: Hooks,
     ) -> Result<Self, OperatorError> {
         let (backend, events, stop) = (Arc::clone(backend), Arc::clone(events), watch::Sender::new(false));
-        let mut hosted = Self { backend, events, if_running, members: BTreeSet::new(), tasks: JoinSet::new(), stop };
+        let mut hosted =
+            Self { backend, events, if_running, hooks, members: BTreeSet::new(), tasks: JoinSet::new(), stop };
         hosted.host(members)?;
         Ok(hosted)
     }
@@ -61,6 +65,7 @@ impl ControllerSet {
                 state: Arc::new(state),
                 policy: self.backend.policy(),
                 events: Arc::clone(&self.events),
+                hooks: self.hooks,
             };
             let (member, if_running, stopping) = (member.clone(), self.if_running, self.stop.subscribe());
             self.tasks.spawn(async move {

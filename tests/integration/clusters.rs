@@ -81,7 +81,7 @@ impl Cluster {
     fn start_controllers(&mut self) {
         for member in ["managers.m1", "managers.m2", "managers.m3"] {
             let child = self
-                .command(&["apply", FILE, "--watch", "--as", member])
+                .command(&["apply", FILE, "--watch", "--as", member, "--run-hooks"])
                 .stdout(Stdio::null())
                 .stderr(Stdio::null())
                 .spawn()
@@ -892,6 +892,22 @@ fn hook_scales_workers_and_apply_keeps_them() {
     for change in ["1 to 3", "3 to 2", "2 to 1"] {
         assert!(events.contains(&format!("workers: count changed from {change}")), "{events}");
     }
+}
+
+#[test]
+fn hook_is_shown_and_does_not_run_without_permission() {
+    let mut cluster = Cluster { directory: tempfile::tempdir().expect("a directory"), controllers: Vec::new() };
+    let command = format!("touch {}", cluster.path("marker").display());
+    let range = format!("1..=4\n  autoscale = {{ command = sh\"\"\"{command}\"\"\" }}");
+    copied_with(Path::new(FILE), &cluster.path("range.kit"), "size - managers.count", &range);
+    let applied = cluster.run(&["apply", "range.kit", "--yes", "--pace", "20"]);
+    let errors = String::from_utf8_lossy(&applied.stderr);
+    assert!(applied.status.success() && errors.contains(&format!("--run-hooks, on this computer: {command}")), "{errors}");
+    let mut watch = cluster.command(&["apply", "range.kit", "--watch", "--yes"]);
+    let watch = watch.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    cluster.controllers.push(("all".to_owned(), watch.expect("kitc starts")));
+    cluster.until("refusal of the hook", |status| status["conditions"].to_string().contains("add --run-hooks"));
+    assert!(!cluster.path("marker").exists());
 }
 
 #[test]

@@ -358,6 +358,7 @@ async fn run_for(world: &Arc<World>, how_long: Duration) -> Arc<EventRecorder> {
         state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
         policy: Policy::default(),
         events: Arc::clone(&recorded) as _,
+        hooks: Hooks::Refuse,
     };
     let (stop, stopping) = watch::channel(false);
     let running = tokio::spawn(controller.run(IfRunning::Exit, stopping));
@@ -394,6 +395,7 @@ async fn only_one_controller_runs_for_a_member() {
         state: Arc::new(StateDirectory::open(directory.path()).unwrap()),
         policy: Policy::default(),
         events: Arc::new(EventRecorder::default()),
+        hooks: Hooks::Refuse,
     };
     let (stop, stopping) = watch::channel(false);
     let first = tokio::spawn(controller().run(IfRunning::Exit, stopping.clone()));

@@ -84,6 +84,7 @@ async fn runs_a_controller_as_child_process() {
         state: Arc::new(StateDirectory::open(directory.join("state")).expect("a directory")),
         policy: Policy::default(),
         events: Arc::new(Quiet),
+        hooks: kit_runtime::Hooks::Refuse,
         member,
     };
     let (_stop, stopping) = watch::channel(false);
