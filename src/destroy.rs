@@ -5,7 +5,7 @@ use std::io::Write as _;
 
 use clap::Args;
 use kit_lang::Code;
-use kit_model::VolumeId;
+use kit_model::{SnapshotId, VolumeId};
 use kit_runtime::DestroyPlan;
 
 use crate::cluster::{AnyCluster, block_on};
@@ -111,6 +111,16 @@ fn write(name: &str, planned: &DestroyPlan, console: &mut Console) -> Result<(),
     }
     if lines.len() > MAX_LINES {
         writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;
+    }
+    if !planned.snapshots.is_empty() {
+        writeln!(out, "Kit does not delete snapshots. These keep the data and the secrets of their volumes:")?;
+    }
+    for (address, snapshots) in &planned.snapshots {
+        let ids = Vec::from_iter(snapshots.iter().map(SnapshotId::as_str)).join(", ");
+        writeln!(out, "    {}", printable(&format!("{address:<16} {ids}")))?;
+    }
+    if let Some(why) = &planned.snapshots_unknown {
+        writeln!(out, "Kit does not delete snapshots, and cannot list them: {}", printable(why))?;
     }
     Ok(())
 }

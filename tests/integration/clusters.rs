@@ -823,6 +823,11 @@ fn volume_is_restored_from_its_snapshot() {
     cluster.until("question", |status| member(status, "db.a")["conditions"].to_string().contains("KIT7020"));
     cluster.ok(&["restore", "db.a", "--yes"]);
     cluster.until("restored volume", is_new(volume(&restored)));
+
+    // Without a confirmation, it only shows its plan.
+    let plan = String::from_utf8_lossy(&cluster.run(&["destroy", "db.kit"]).stdout).into_owned();
+    let snapshots = plan.split_once("Kit does not delete snapshots").map_or("", |(_, snapshots)| snapshots);
+    assert!(snapshots.contains("db.a") && snapshots.contains("snap-"), "{plan}");
 }
 
 #[test]
@@ -902,7 +907,10 @@ fn hook_is_shown_and_does_not_run_without_permission() {
     copied_with(Path::new(FILE), &cluster.path("range.kit"), "size - managers.count", &range);
     let applied = cluster.run(&["apply", "range.kit", "--yes", "--pace", "20"]);
     let errors = String::from_utf8_lossy(&applied.stderr);
-    assert!(applied.status.success() && errors.contains(&format!("--run-hooks, on this computer: {command}")), "{errors}");
+    assert!(
+        applied.status.success() && errors.contains(&format!("--run-hooks, on this computer: {command}")),
+        "{errors}"
+    );
     let mut watch = cluster.command(&["apply", "range.kit", "--watch", "--yes"]);
     let watch = watch.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
     cluster.controllers.push(("all".to_owned(), watch.expect("kitc starts")));

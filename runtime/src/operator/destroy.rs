@@ -4,7 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kit_model::{Address, ClusterUid, Inventory, LeaseState, Machine, MachineId, Outcome, Spec, VolumeId, VolumeState};
+use kit_model::{
+    Address, ClusterUid, Inventory, LeaseState, Machine, MachineId, Outcome, SnapshotId, Spec, VolumeId, VolumeState,
+};
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
@@ -45,6 +47,10 @@ pub struct DestroyPlan {
     pub kept: Vec<(Address, VolumeId)>,
     /// Retired volumes, which no longer belong to a member.
     pub retired: BTreeSet<VolumeId>,
+    /// Snapshots by member, the newest first. A destruction never deletes them.
+    pub snapshots: BTreeMap<Address, Vec<SnapshotId>>,
+    /// Reason why `snapshots` may lack some.
+    pub snapshots_unknown: Option<String>,
 }
 
 impl Operator {
@@ -75,7 +81,28 @@ impl Operator {
         }
         planned.machines.sort();
         planned.resources.sort();
+        self.plan_snapshots(&cluster_claim.uid, spec, &inventory, &mut planned).await;
         Ok(planned)
+    }
+
+    /// Adds the snapshots of all members that have or had a volume. An error does not prevent the destruction.
+    async fn plan_snapshots(&self, uid: &ClusterUid, spec: &Spec, inventory: &Inventory, planned: &mut DestroyPlan) {
+        let listed = inventory.all_volumes().map(|volume| volume.ownership.address.clone());
+        let addresses: BTreeSet<Address> = listed.chain(spec.volumes().map(|volume| volume.address)).collect();
+        for address in addresses {
+            match self.call_provider(self.backend.provider().snapshots(uid, &address)).await {
+                Ok(snapshots) if snapshots.is_empty() => {}
+                Ok(snapshots) => {
+                    planned.snapshots.insert(address, snapshots.into_iter().map(|snapshot| snapshot.id).collect());
+                }
+                Err(error) => {
+                    // Without snapshots in the file, the operator has no right to list them.
+                    let has_snapshots = spec.volumes().any(|volume| volume.snapshots.is_some());
+                    planned.snapshots_unknown = has_snapshots.then_some(error.message);
+                    return;
+                }
+            }
+        }
     }
 
     /// Returns a complete listing. A resource that it lacks would stay without a cluster.
