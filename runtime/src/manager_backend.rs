@@ -318,6 +318,13 @@ impl ClusterBackend for ManagerBackend {
         }
     }
 
+    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        let tunnel = self.tunnel.as_ref().ok_or("a manager cannot run commands on the others")?;
+        let ip = self.managers.iter().find(|(_, address)| *address == member).map(|(ip, _)| *ip);
+        let ip = ip.ok_or_else(|| format!("{member} is not a manager"))?;
+        tunnel.run_kitc(ip, arguments).await
+    }
+
     async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
         let Some(tunnel) = &self.tunnel else {
             return Err(
