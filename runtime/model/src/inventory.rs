@@ -37,6 +37,9 @@ pub struct Inventory {
     pub unclear: Vec<String>,
     /// True if listings are strongly consistent: they show everything that was acknowledged before.
     pub strong: bool,
+    /// True if each machine reports its own state, as hosts do. A stolen one can then lie about it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub self_reported: bool,
     /// Machines that the provider will end within minutes, such as interrupted spot instances.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub ending: BTreeSet<MachineId>,

@@ -319,7 +319,7 @@ pub(super) fn own_report<'r>(list: &HostList, ip: IpAddr, reports: &'r Reports) 
 /// Converts the reports of hosts. Cluster, member and IP address come from the list, never from a host. Hosts that do not answer are left out,
 /// unless they are `wanted`. Without any such address, the managers are.
 fn inventory_of(list: &HostList, reports: &Reports, wanted: &[IpAddr]) -> Inventory {
-    let mut inventory = Inventory { complete: true, strong: true, ..Inventory::default() };
+    let mut inventory = Inventory { complete: true, strong: true, self_reported: true, ..Inventory::default() };
     let is_formed = |ip: &IpAddr| Some(own_report(list, *ip, reports)?.record.volume.as_ref()?.formed);
     let is_formed = list.managers().iter().any(|ip| is_formed(ip) == Some(true));
     for (ip, host) in &list.hosts {

@@ -239,8 +239,21 @@ impl<'s> Planner<'s> {
         let is_new = operation.generation == self.next_state.generation();
         if operation.request_hash.is_none() && (is_new || input.state.operations.contains_key(address)) {
             self.next_state.operation(address)?.request_hash = Some(hash);
+            if self.has_stopped_by_itself(it, operation) {
+                self.next_state.fail(address, "its host was found stopped, and no operation had stopped it");
+            }
         }
         Ok(())
+    }
+
+    /// True if a host says that its machine is gone, and `operation` did not terminate it. The next machine gets a join ticket and secrets, so
+    /// each such claim counts as a failure, which limits them.
+    fn has_stopped_by_itself(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
+        self.input.inventory.self_reported
+            && match it.observed.dead() {
+                Some(dead) => !operation.pending_termination.contains(&dead.id),
+                None => operation.kind == OperationKind::Repair,
+            }
     }
 
     /// Requests a machine. It may get any free IP address that no member of the current revision owns.
@@ -252,7 +265,10 @@ impl<'s> Planner<'s> {
     /// Restarts an operation after its new machine is gone. Unless the machine was healthy before, that is a failure. The first one does
     /// not stop an update, because anything may have terminated the machine.
     fn restart_creation(&mut self, it: &MemberContext<'s>, operation: &Operation, machine: &MachineId) -> StepResult {
-        if !self.input.reconcile_state.was_healthy_with(&it.address, machine) {
+        // The failure of a host is counted with its next machine.
+        if !self.input.reconcile_state.was_healthy_with(&it.address, machine)
+            && !self.has_stopped_by_itself(it, operation)
+        {
             let why = format!("machine {machine} ended before it was ready");
             let is_first = !self.next_state.state().failures.contains_key(&it.address);
             if operation.kind != OperationKind::Update || !is_first {

@@ -403,6 +403,7 @@ impl TestCluster {
                 what: words[2..].join(" "),
             }),
             "listing" => match words[1] {
+                "self-reported" => self.inventory.self_reported = true,
                 "weak" => self.inventory.strong = false,
                 "partial" => self.inventory.complete = false,
                 other => panic!("unknown listing {other}"),

@@ -84,6 +84,7 @@ impl Connection {
             complete: unclear.is_empty(),
             unclear,
             strong: false,
+            self_reported: false,
             ending: self.interrupted(instances.values()).await,
             snapshots: volumes.iter().filter_map(last_snapshot).collect(),
             load_balancers: reading.join_all().await.into_iter().collect(),

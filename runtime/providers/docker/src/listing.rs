@@ -84,6 +84,7 @@ fn inventory(
         complete: true,
         unclear: Vec::new(),
         strong: true,
+        self_reported: false,
         ending: BTreeSet::new(),
         load_balancers: [].into(),
         snapshots: std::collections::BTreeMap::new(),

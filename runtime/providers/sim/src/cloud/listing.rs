@@ -121,6 +121,7 @@ impl SimCloud {
             complete,
             unclear: Vec::new(),
             strong: self.settings.strong_listings,
+            self_reported: false,
             ending: BTreeSet::new(),
             load_balancers: BTreeMap::new(),
             snapshots: self.last_snapshots(uid, at),
