@@ -11,8 +11,8 @@ use kit_graph::{Graph, parse_duration_ms};
 use kit_lang::Code;
 use kit_model::{Address, Hook, Role, Spec};
 use kit_runtime::{
-    BOOT_DOCUMENT, ControllerExit, ControllerSet, DryRun, EventRecord, EventSink, Hooks, IfRunning, ManagerBackend, Operator,
-    OperatorError, Progress as _, Revision, ThisMachine,
+    BOOT_DOCUMENT, ControllerExit, ControllerSet, DryRun, EventRecord, EventSink, Hooks, IfRunning, ManagerBackend,
+    Operator, OperatorError, Progress as _, Revision, ThisMachine,
 };
 
 use crate::cluster::{ClusterArgs, block_on};
@@ -77,6 +77,10 @@ pub(crate) struct Apply {
     #[arg(long)]
     allow_outage: bool,
 
+    /// Cut off the stolen host of a worker that the file no longer has, without its help
+    #[arg(long, value_name = "MEMBER", conflicts_with = "watch")]
+    evict: Option<String>,
+
     /// Run the controllers in this terminal until Ctrl-C; simulated clusters need this
     #[arg(long)]
     watch: bool,
@@ -126,6 +130,7 @@ impl Apply {
             keep: RefreshArgs::default(),
             yes,
             allow_outage: false,
+            evict: None,
             watch: false,
             run_hooks: false,
             controller: None,
@@ -170,12 +175,14 @@ impl Apply {
 
     /// Shows the hooks of a simulated cluster, because its controllers run on this computer.
     fn show_hooks(&self, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
-        let when = if self.run_hooks { "runs on this computer" } else { "runs only with --run-hooks, on this computer" };
+        let when =
+            if self.run_hooks { "runs on this computer" } else { "runs only with --run-hooks, on this computer" };
         for group in spec.groups.values().filter(|_| kit_runtime::is_simulated(&spec.provider.kind)) {
             let Some(autoscale) = &group.autoscale else { continue };
             let hook = match &autoscale.hook {
                 Hook::Command(script) => {
-                    let variables = script.variables.iter().map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
+                    let variables =
+                        script.variables.iter().map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
                     Vec::from_iter(variables.chain([script.text.trim().to_owned()])).join("; ")
                 }
                 Hook::Prometheus { url, query } => format!("query {url} for {query}"),
@@ -314,6 +321,8 @@ impl Apply {
     ) -> Result<Exit, Failure> {
         let begun = Instant::now();
         let graph = &compiled.graph;
+        let evicted = self.evict.as_deref().map(Address::from);
+        evicted.iter().try_for_each(|address| kit_runtime::check_eviction(&revision.spec, address))?;
         block_on(async {
             if let Some(operator) = self.cluster_args.find_operator(graph)?
                 && operator.backend.is_provider_api_only()
@@ -340,7 +349,11 @@ impl Apply {
             self.show_hooks(&revision.spec, console)?;
             plan::refused(&planned)?;
             let changes = !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
-            if changes {
+            if let Some(address) = &evicted {
+                let effect = "its node is removed at once, without a drain, and the workers' join token is rotated";
+                writeln!(console.err(), "warning: {} is evicted: {effect}", printable_line(address.as_str()))?;
+            }
+            if changes || evicted.is_some() {
                 let question = match &planned.paused {
                     Some(_) => "The cluster is paused: changes start after `kitc resume`. Commit them now?",
                     None => "Apply these changes?",
@@ -406,6 +419,9 @@ impl Apply {
                 } else {
                     operator.remember(&cluster_state, Some(&revision.bytes)).await;
                     operator.update_resources(&revision.spec, &revision.spec, &*shown).await?;
+                }
+                if let Some(address) = &evicted {
+                    operator.evict(&revision.spec, address, &*shown).await?;
                 }
                 if self.allow_outage {
                     operator.carry_out_outage(&revision.spec, self.timeout, &*shown).await?;

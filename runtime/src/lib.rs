@@ -56,8 +56,8 @@ pub use error::OperatorError;
 pub use event_log::{EVENTS, EventLog, EventReader, EventRecord, EventSink, FORMER_EVENTS};
 pub use file_lock::FileLock;
 pub use file_store::{FileStore, MAX_REVISION_BYTES, RETAINED_REVISIONS};
-pub use join_service::JoinService;
 pub use hook::Hooks;
+pub use join_service::JoinService;
 pub use kit_planner::Resume;
 pub use kit_swarm::{Engine, engine_socket};
 pub use local_controllers::ControllerSet;
@@ -68,7 +68,7 @@ pub use operator::{
     ConditionReport, ControllerReport, ControllerStatus, CopiedFiles, DestroyOutcome, DestroyPlan, Destroyed, DryRun,
     Health, HistoryEntry, MachineReport, MemberReport, MemberState, NodeReport, Operator, PlannedChange, PlannedStep,
     Progress, Quorum, QuorumForecast, Reached, Recovered, Recovery, Refusal, Report, ResourceReport, Revision, Row,
-    VolumeReport, random_uid,
+    VolumeReport, check_eviction, random_uid,
 };
 pub use own_program::{OWN_PROGRAM, is_replaced, own_sha256};
 pub use providers::{ProviderAccess, provider_of};

@@ -25,7 +25,8 @@ impl Workspace {
     fn run(&self, arguments: &[&str]) -> (String, String) {
         let mut kitc = Command::new(env!("CARGO_BIN_EXE_kitc"));
         kitc.args(arguments).current_dir(&self.0).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
-        let output = kitc.env("KIT_SSH", self.0.path().join("ssh")).env("CANARY", "canary").output().expect("kitc runs");
+        let output =
+            kitc.env("KIT_SSH", self.0.path().join("ssh")).env("CANARY", "canary").output().expect("kitc runs");
         assert!(!output.status.success(), "{arguments:?}");
         let logins = fs::read_to_string(self.0.path().join("ssh.log")).unwrap_or_default();
         (String::from_utf8_lossy(&output.stderr).into_owned(), logins)
@@ -72,4 +73,10 @@ fn state_directory_cannot_name_a_jump_host() {
     fs::write(directory.join("ssh.json"), hosts.to_string()).expect("a file");
     let (errors, logins) = workspace.run(&["status"]);
     assert!(errors.contains("jump") && logins.is_empty(), "{errors}{logins}");
+}
+
+#[test]
+fn manager_is_not_evicted() {
+    let (errors, _) = Workspace::with_host("port = 22").run(&["apply", "shop.kit", "--yes", "--evict", "managers.m2"]);
+    assert!(errors.contains("cannot evict managers.m2: it is a manager"), "{errors}");
 }

@@ -100,6 +100,17 @@ pub trait Provider: Send + Sync {
         Ok(())
     }
 
+    /// Removes the host of a worker from the cluster without its help, and its nodes from the Swarm, although they may be ready. `nodes` are all
+    /// nodes of the Swarm. The committed revision does not have `address`. Fails by default: other machines are terminated at their provider.
+    async fn evict_host(
+        &self,
+        _address: &Address,
+        _nodes: &[crate::Node],
+        _step: StepLog<'_>,
+    ) -> Result<(), ProviderError> {
+        Err(ProviderError { code: String::new(), message: "this provider has no hosts".to_owned() })
+    }
+
     /// Returns the snapshots of a member's volumes, the newest first. None by default: not every provider takes them.
     async fn snapshots(&self, _uid: &ClusterUid, _address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
         Ok(Vec::new())

@@ -262,7 +262,7 @@ impl SshProvider {
     }
 
     /// Sends `list` to the hosts that answered and have an older one. The managers bring the others up to date later, and also workers that fail.
-    async fn publish(&self, list: &HostList, reports: &Reports) -> Result<(), String> {
+    pub(super) async fn publish(&self, list: &HostList, reports: &Reports) -> Result<(), String> {
         let is_behind = |ip: &IpAddr| own_report(list, *ip, reports).is_some_and(|it| it.list_version < list.version);
         let send = async |ip: IpAddr| {
             let change = Change::SetList(list.copy_for(ip));

@@ -13,6 +13,7 @@
 //! | --- | --- |
 //! | `inspect.rs`, `preflight.rs` | state of a host before Kit is on it, and whether it can join |
 //! | `enroll.rs` | the operator installs Kit on hosts, and removes it |
+//! | `evict.rs` | the operator removes a host that was stolen |
 //! | `host_list.rs` | hosts of a cluster with their public keys |
 //! | `protocol.rs`, `connection.rs` | requests to a host, over `ssh` |
 //! | `agent.rs`, `authorized_keys.rs` | `kitc host`, which executes them |
@@ -23,6 +24,7 @@ mod authorized_keys;
 mod backend;
 mod connection;
 mod enroll;
+mod evict;
 mod host_list;
 mod inspect;
 mod preflight;

@@ -123,7 +123,9 @@ impl SshProvider {
     fn route(&self, ip: IpAddr) -> Result<Route, String> {
         let listed = held(&self.list).as_ref().and_then(|list| list.hosts.get(&ip).cloned());
         Ok(match (&self.manager, listed) {
-            (Some((own, document)), Some(host)) => Route::from_manager(document, *own, ip, &host).map_err(|error| error.to_string())?,
+            (Some((own, document)), Some(host)) => {
+                Route::from_manager(document, *own, ip, &host).map_err(|error| error.to_string())?
+            }
             _ => Route::Operator(self.login(ip)?),
         })
     }
@@ -434,6 +436,15 @@ impl Provider for SshProvider {
 
     async fn prune_hosts(&self, spec: &Spec, step: StepLog<'_>) -> Result<(), ProviderError> {
         self.prune(spec, step).await.map_err(error)
+    }
+
+    async fn evict_host(
+        &self,
+        address: &Address,
+        nodes: &[kit_model::Node],
+        step: StepLog<'_>,
+    ) -> Result<(), ProviderError> {
+        self.evict(address, nodes, step).await.map_err(error)
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
