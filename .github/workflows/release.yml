@@ -2,13 +2,12 @@ name: Release
 on:
   push:
     tags: ["v*"]
-permissions:
-  contents: write # creates the release
-  packages: write # pushes the container image
-  id-token: write # signs the provenance
-  attestations: write
+permissions: {}
 jobs:
+  # It runs the build scripts of all dependencies, so it may write nothing.
   build:
+    permissions:
+      contents: read
     strategy:
       matrix:
         include:
@@ -18,35 +17,61 @@ jobs:
     env:
       KIT_RELEASE_URL: https://github.com/${{ github.repository }}/releases/download/${{ github.ref_name }}/kitc-linux-${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
-      - run: .github/release
-      - uses: actions/attest-build-provenance@v2
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
         with:
-          subject-path: |
-            target/release-files/kitc-linux-*
-            target/release-files/*.deb
-      - uses: actions/upload-artifact@v4
+          persist-credentials: false
+      - run: .github/release
+      - uses: actions/upload-artifact@ea165f8d65b6e75b540449e92b4886f43607fa02 # v4.6.2
         with:
           name: ${{ matrix.arch }}
           path: target/release-files
   publish:
     needs: build
     runs-on: ubuntu-24.04
-    env:
-      GH_TOKEN: ${{ github.token }}
-      IMAGE: ghcr.io/${{ github.repository }}
+    permissions:
+      contents: write # creates the release
+      packages: write # pushes the container image
+      id-token: write # signs the provenance
+      attestations: write # stores it
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@11d5960a326750d5838078e36cf38b85af677262 # v4.4.0
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@d3f86a106a0bac45b974a628896c90dbdf5c8093 # v4.3.0
         with:
           path: files
-      - run: |
+      - uses: docker/setup-buildx-action@8d2750c68a42422c14e847fe6c8ac0403b4cbd6f # v3.12.0
+      - name: Test the image
+        run: |
+          mkdir image
+          cp files/amd64/kitc-linux-amd64 files/arm64/kitc-linux-arm64 image/
+          docker buildx build -f .github/Dockerfile --load -t kitc:test image
+          docker run --rm --network none kitc:test --version
+      - uses: actions/attest-build-provenance@e8998f949152b193b063cb0ec769d69d929409be # v2.4.0
+        with:
+          subject-path: |
+            files/*/kitc-linux-*
+            files/*/*.deb
+      - name: Push the image
+        id: image
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
+          image=ghcr.io/${GITHUB_REPOSITORY,,}
+          echo "$GH_TOKEN" | docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin
+          docker buildx build -f .github/Dockerfile --platform linux/amd64,linux/arm64 --push --metadata-file image.json \
+            -t "$image:$GITHUB_REF_NAME" -t "$image:latest" image
+          digest=$(jq -er '."containerimage.digest"' image.json)
+          printf 'name=%s\ndigest=%s\n' "$image" "$digest" >>"$GITHUB_OUTPUT"
+      - uses: actions/attest-build-provenance@e8998f949152b193b063cb0ec769d69d929409be # v2.4.0
+        with:
+          subject-name: ${{ steps.image.outputs.name }}
+          subject-digest: ${{ steps.image.outputs.digest }}
+          push-to-registry: true
+      - name: Create the release
+        env:
+          GH_TOKEN: ${{ github.token }}
+        run: |
           cat files/*/SHA256SUMS >SHA256SUMS
           gh release create "$GITHUB_REF_NAME" --repo "$GITHUB_REPOSITORY" --generate-notes \
             files/*/kitc-linux-* files/*/*.deb SHA256SUMS
-      - uses: docker/setup-buildx-action@v3
-      - run: |
-          mkdir image
-          cp files/*/image/* image/
-          echo "$GH_TOKEN" | docker login ghcr.io -u "$GITHUB_ACTOR" --password-stdin
-          image=${IMAGE,,}
-          docker buildx build --platform linux/amd64,linux/arm64 --push -t "$image:$GITHUB_REF_NAME" -t "$image:latest" image

@@ -159,6 +159,19 @@ fn github_action_annotates_lines() {
 }
 
 #[test]
+fn workflows_pin_actions_and_grant_rights_only_to_jobs() {
+    for entry in fs::read_dir(root().join(".github/workflows")).expect("workflows").flatten() {
+        let workflow = fs::read_to_string(entry.path()).expect("a workflow");
+        for action in workflow.lines().filter_map(|line| line.split_once("uses: ")?.1.split(' ').next()) {
+            let commit = action.split_once('@').map_or("", |(_, commit)| commit);
+            assert!(commit.len() == 40 && commit.bytes().all(|digit| digit.is_ascii_hexdigit()), "{action}");
+        }
+        let (for_all_jobs, _) = workflow.split_once("\njobs:").expect("jobs");
+        assert!(for_all_jobs.contains("\npermissions:") && !for_all_jobs.contains("write"), "{for_all_jobs}");
+    }
+}
+
+#[test]
 fn pre_commit_hooks_run_existing_commands() {
     let hooks = fs::read_to_string(root().join(".pre-commit-hooks.yaml")).expect("the hooks");
     let verbs: Vec<&str> = hooks.lines().filter_map(|line| line.trim().strip_prefix("entry: kitc ")).collect();
