@@ -45,6 +45,11 @@ fn recovery() {
 }
 
 #[test]
+fn eviction_of_a_stolen_member() {
+    run("SECURITY.md", "sim", &[]);
+}
+
+#[test]
 fn docker() {
     if std::env::var_os("DOCKER_HOST").is_none() {
         assert!(std::env::var_os("KIT_LAB_REQUIRED").is_none(), "DOCKER_HOST is not set");
