@@ -49,7 +49,7 @@ pub struct Controller {
     pub policy: Policy,
     /// Receiver of its events, in addition to the log in its directory.
     pub events: Arc<dyn EventSink>,
-    /// Whether it may run autoscaling hooks.
+    /// Permission to run autoscaling hooks.
     pub hooks: Hooks,
 }
 

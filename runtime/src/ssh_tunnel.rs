@@ -49,7 +49,7 @@ pub(crate) const AS_ROOT: &str = "sh -c 'test \"$(id -u)\" = 0 || exec sudo -n \
 /// Environment variable with a program to use instead of `ssh`.
 const SSH_VARIABLE: &str = "KIT_SSH";
 
-/// Options of every login, whatever the configuration of ssh says: a machine gets no SSH agent, Kerberos ticket or X11 display. Root on a
+/// Options of every login, which override the configuration of ssh: a machine gets no SSH agent, Kerberos ticket or X11 display. Root on a
 /// worker could log in to the managers with them.
 const NO_CREDENTIALS: [&str; 3] = ["-a", "-k", "-x"];
 

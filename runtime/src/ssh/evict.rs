@@ -21,7 +21,7 @@ enum NotEvictable {
     InvalidNode(String),
 }
 
-/// What the cluster still has of a member.
+/// Host and nodes that the cluster still has of a member.
 #[derive(Debug, PartialEq, Eq)]
 struct Eviction {
     /// Its host. None after an eviction that was interrupted.
