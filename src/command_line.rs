@@ -142,7 +142,7 @@ pub(crate) enum Command {
     /// Simulate a cluster and its faults in virtual time
     Simulate(Deferred<crate::simulate::Simulate>),
 
-    /// Explain an error code, or show where a value in a file comes from
+    /// Explain an error code or an invariant, or show where a value in a file comes from
     Explain(Deferred<crate::explain::Explain>),
 
     /// Boot a machine of a cluster; machines run this themselves

@@ -1,4 +1,4 @@
-//! `kitc explain`: describes error codes, and shows where the values at an address come from.
+//! `kitc explain`: describes error codes and invariants, and shows where the values at an address come from.
 
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -13,19 +13,21 @@ use crate::console::Console;
 use crate::data_sources::AnswerOrigin;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::guarantees;
 use crate::inputs::InputArgs;
 use crate::printable::printable;
 
-/// Explain an error code, or show where a value in a file comes from
+/// Explain an error code or an invariant, or show where a value in a file comes from
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc explain                            list all codes
   kitc explain KIT5002                    describe a code, with a wrong and a correct example
+  kitc explain I21                        describe an invariant that `kitc simulate` checks
   kitc explain managers.m1 cluster.kit    show the values of a member, and the lines that set them
   kitc explain machine_type cluster.kit   show a parameter and the values that depend on it
   kitc explain managers cluster.kit --set size=5")]
 pub(crate) struct Explain {
-    /// Code, such as KIT5002, or an address in FILE; without it, all codes are listed
+    /// Code, such as KIT5002, an invariant, such as I21, or an address in FILE; without it, all codes are listed
     subject: Option<String>,
 
     /// File that contains the address
@@ -61,7 +63,17 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
         console.out().write_all(info.page.trim_start_matches("# ").as_bytes())?;
         return Ok(Exit::Fine);
     }
+    if let Some(section) = guarantees::section(subject) {
+        let common = guarantees::common_assumptions();
+        writeln!(console.out(), "{}\n\nAll invariants also assume:\n\n{common}", section.trim_end())?;
+        return Ok(Exit::Fine);
+    }
     let shown = printable(subject);
+    if subject.strip_prefix(['I', 'i']).is_some_and(|number| number.parse::<u32>().is_ok()) {
+        let names: Vec<&str> = guarantees::sections().filter_map(|section| section.split(':').next()).collect();
+        let failure = Failure::new(codes::NOTHING_TO_EXPLAIN, format!("unknown invariant {shown}"));
+        return Err(failure.with_help(format!("the invariants are {}", names.join(", "))));
+    }
     let digits = subject.chars().all(|character| character.is_ascii_digit());
     let is_code = digits || subject.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("KIT"));
     Err(if is_code {

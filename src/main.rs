@@ -33,6 +33,7 @@ mod fmt;
 mod formats;
 mod github;
 mod graph;
+mod guarantees;
 mod history;
 mod hosts;
 mod iam;

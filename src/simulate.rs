@@ -381,6 +381,7 @@ fn print_findings(
         writeln!(out, "invariant {invariant} violated with seed {seed} after {}", span(violation.at_ms))?;
         writeln!(out, "  expected: never {}", violation.never)?;
         writeln!(out, "  found:    {}", violation.what)?;
+        writeln!(out, "  help:     `kitc explain {invariant}` describes this invariant")?;
         writeln!(out, "  Run: {command}\n")?;
     }
     let broken = results.broken.len();

@@ -123,6 +123,7 @@ impl<'a> Page<'a> {
                     violation.what
                 )?;
                 writeln!(out, "Invariant {}: never {}", violation.invariant, violation.never)?;
+                writeln!(out, "`kitc explain {}` describes it.", violation.invariant)?;
             }
             None => {
                 let made = run.ended_ms.saturating_sub(run.faults_over_ms);
