@@ -792,7 +792,7 @@ fn lost_volume_needs_confirmation() {
 }
 
 #[test]
-fn volume_is_restored_from_its_snapshot() {
+fn volume_is_restored_from_a_snapshot_or_a_retired_volume() {
     let mut cluster = Cluster { directory: tempfile::tempdir().expect("a directory"), controllers: Vec::new() };
     let text = std::fs::read_to_string(FILE).expect("the example");
     let database = "\ngroup db: swarm.Worker {\n  machine = node\n  member a { ip = 172.31.16.50, volume = { size = 20GiB, snapshots = { every = 2s } } }\n}\n";
@@ -823,6 +823,12 @@ fn volume_is_restored_from_its_snapshot() {
     cluster.until("question", |status| member(status, "db.a")["conditions"].to_string().contains("KIT7020"));
     cluster.ok(&["restore", "db.a", "--yes"]);
     cluster.until("restored volume", is_new(volume(&restored)));
+
+    let first = volume(&before).as_str().expect("an ID").to_owned();
+    assert!(cluster.ok(&["restore", "db.a", "--list"]).contains(&format!("{first}  retired volume")));
+    assert_eq!(cluster.refused(&["restore", "db.a", "--volume", "vol-1", "--yes"]), "KIT8007");
+    cluster.ok(&["restore", "db.a", "--volume", &first, "--yes"]);
+    cluster.until("first volume", |status| status["converged"] == true && volume(status) == first);
 
     // Without a confirmation, it only shows its plan.
     let plan = String::from_utf8_lossy(&cluster.run(&["destroy", "db.kit"]).stdout).into_owned();

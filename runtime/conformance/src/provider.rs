@@ -348,12 +348,17 @@ pub async fn formed_tag_of_a_volume_is_permanent(world: &impl CloudWorld) {
         .await;
 }
 
-/// It belongs to no member, and only an operator removes it.
+/// It belongs to no member, until it is returned. Only an operator removes it.
 pub async fn retired_volume_is_listed_separately(world: &impl CloudWorld) {
     let volume = volume(world, "a").await;
     done(world, Action::RetireVolume { volume: volume.id.clone() }).await;
     let is_retired = |seen: &Inventory| seen.volumes.is_empty() && seen.retired.iter().any(|kept| kept.id == volume.id);
     until(world, "retired volume", |seen| is_retired(seen).then_some(())).await;
+    done(world, Action::ReturnVolume { volume: volume.id.clone() }).await;
+    let is_returned = |seen: &Inventory| seen.retired.is_empty() && seen.volumes.iter().any(|own| own.id == volume.id);
+    until(world, "returned volume", |seen| is_returned(seen).then_some(())).await;
+    done(world, Action::RetireVolume { volume: volume.id.clone() }).await;
+    until(world, "volume that is retired again", |seen| is_retired(seen).then_some(())).await;
     world.provider().remove_volume(&world.uid(), &volume.id).await.expect("removed");
     until(world, "removed volume", |seen| seen.retired.is_empty().then_some(())).await;
 }

@@ -104,8 +104,13 @@ pub enum Action {
         /// New fields of the volume.
         properties: Arc<Properties>,
     },
-    /// Removes a volume from its member, after an operator approved its loss. The volume keeps its data and gets a write-once tag.
+    /// Removes a volume from its member, after an operator approved its loss. The volume keeps its data and gets a tag.
     RetireVolume {
+        /// The volume.
+        volume: VolumeId,
+    },
+    /// Gives a retired volume back to its member, which has no other one, after an operator ordered that.
+    ReturnVolume {
         /// The volume.
         volume: VolumeId,
     },
@@ -318,6 +323,7 @@ impl Action {
             Self::MarkFormed { .. } => "mark volume formed",
             Self::ChangeVolume { .. } => "change volume",
             Self::RetireVolume { .. } => "retire volume",
+            Self::ReturnVolume { .. } => "return volume",
             Self::ChangeTags { .. } => "change tags",
             Self::RegisterTargets { .. } => "register targets",
             Self::DeregisterTargets { .. } => "deregister targets",

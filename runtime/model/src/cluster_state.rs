@@ -7,7 +7,10 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use crate::autoscale::Scaling;
-use crate::identity::{Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId};
+use crate::identity::{
+    Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId, VolumeId,
+};
+use crate::inventory::Volume;
 use crate::store::StateVersion;
 use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
@@ -109,6 +112,11 @@ pub struct ServiceMember {
     pub since: Generation,
     /// Progress.
     pub stage: ServiceStage,
+    /// Order to remove it from the service: the IP address of the member that does it. No other member's report counts.
+    ///
+    /// It needs no newer format. Earlier versions ignore it, and give the order without recording it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub removed_by: Option<IpAddr>,
 }
 
 /// Progress of a member of a stateful service.
@@ -292,9 +300,57 @@ pub enum Approval {
         /// The snapshot.
         snapshot: SnapshotId,
     },
+    /// The member must get one of its retired volumes back.
+    ReturnVolume {
+        /// The member.
+        address: Address,
+        /// First generation of an operation that is new enough.
+        after: Generation,
+        /// The retired volume.
+        volume: VolumeId,
+    },
+}
+
+/// Source of the data that an operator wants a member to return to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum VolumeSource {
+    /// A snapshot, from which Kit creates a new volume.
+    Snapshot(SnapshotId),
+    /// A retired volume of the member.
+    Retired(VolumeId),
+}
+
+impl VolumeSource {
+    /// True if `volume` is the result of an order with this source and the first generation `after`.
+    #[must_use]
+    pub fn is_restored(&self, volume: &Volume, after: Generation) -> bool {
+        match self {
+            Self::Snapshot(_) => volume.ownership.generation >= after,
+            Self::Retired(id) => volume.id == *id,
+        }
+    }
+
+    /// Returns the snapshot, if it is one.
+    #[must_use]
+    pub const fn snapshot(&self) -> Option<&SnapshotId> {
+        match self {
+            Self::Snapshot(snapshot) => Some(snapshot),
+            Self::Retired(_) => None,
+        }
+    }
 }
 
 impl Approval {
+    /// Returns the source and the first generation, if this is an order for another volume.
+    #[must_use]
+    pub fn restoration(&self) -> Option<(VolumeSource, Generation)> {
+        match self {
+            Self::Restore { snapshot, after, .. } => Some((VolumeSource::Snapshot(snapshot.clone()), *after)),
+            Self::ReturnVolume { volume, after, .. } => Some((VolumeSource::Retired(volume.clone()), *after)),
+            _ => None,
+        }
+    }
+
     /// Returns the member.
     #[must_use]
     pub const fn address(&self) -> &Address {
@@ -302,20 +358,21 @@ impl Approval {
         | Self::Outage(address)
         | Self::Rejoin(address)
         | Self::Replace { address, .. }
-        | Self::Restore { address, .. }) = self;
+        | Self::Restore { address, .. }
+        | Self::ReturnVolume { address, .. }) = self;
         address
     }
 
     /// True for an order: it stays until it is carried out, or another one replaces it.
     #[must_use]
     pub const fn is_order(&self) -> bool {
-        matches!(self, Self::Replace { .. } | Self::Restore { .. })
+        matches!(self, Self::Replace { .. } | Self::Restore { .. } | Self::ReturnVolume { .. })
     }
 
     /// True if the member gives up its Swarm state, so that it comes back as a new node.
     #[must_use]
     pub const fn discards_swarm_state(&self) -> bool {
-        matches!(self, Self::ReplaceVolume(_) | Self::Rejoin(_) | Self::Restore { .. })
+        matches!(self, Self::ReplaceVolume(_) | Self::Rejoin(_) | Self::Restore { .. } | Self::ReturnVolume { .. })
     }
 
     /// True if an operator has looked at this member, and wants a new machine, volume or node for it.
@@ -424,6 +481,7 @@ impl ClusterState {
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if self.approvals.iter().any(|approval| matches!(approval, Approval::ReturnVolume { .. })) => 6,
             () if self.operations.values().any(|operation| operation.reboot_confirmed) => 6,
             () if last_good::is_compact(&self.last_good) => 6,
             () if !self.scaling.is_empty() => 5,

@@ -33,7 +33,7 @@ pub use boot::{
 pub use clock::Now;
 pub use cluster_state::{
     Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState, MAX_STATE_BYTES, Operation,
-    OperationKind, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned,
+    OperationKind, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
 };
 pub use codes::{ConditionPage, REASONS};
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};

@@ -7,7 +7,7 @@ use std::fmt;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
-    RevisionId, Scaling, SnapshotId, Spec, Token, VOLUME, overlap,
+    RevisionId, Scaling, Spec, Token, VOLUME, VolumeSource, overlap,
 };
 
 use crate::plan::order_limit;
@@ -302,7 +302,7 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
     Ok(next)
 }
 
-/// Returns the cluster state with an operator's order: a new machine for `address`, or a new volume with the data of `snapshot`. It replaces an
+/// Returns the cluster state with an operator's order: a new machine for `address`, or a volume with the data of `source`. It replaces an
 /// earlier order. `spec` is the committed revision.
 ///
 /// # Errors
@@ -311,22 +311,24 @@ pub fn order(
     state: &ClusterState,
     spec: &Spec,
     address: &Address,
-    snapshot: Option<&SnapshotId>,
+    source: Option<&VolumeSource>,
 ) -> Result<ClusterState, ChangeRefused> {
     if state.destroying {
         return Err(ChangeRefused::Destroying);
     }
-    if spec.content_of(address).is_none() && snapshot.and(spec.volume(address)).is_none() {
+    if spec.content_of(address).is_none() && source.and(spec.volume(address)).is_none() {
         return Err(ChangeRefused::NoSuchAddress { address: address.clone() });
     }
     let is_only_manager = spec.manager_group().is_some_and(|group| group.members.as_slice() == [address.clone()]);
-    let why = match snapshot {
+    let why = match source {
         _ if is_only_manager => {
             Some("it is the only manager. Change its machine in the file, and run `kitc apply FILE --allow-outage`")
         }
         Some(_) if spec.volume(address).is_none() => Some("it has no volume"),
         // Its old copy of the data could outvote newer ones.
-        Some(_) if spec.group_of(address).is_some_and(|group| group.service.is_some() && group.count > 1) => {
+        Some(VolumeSource::Snapshot(_))
+            if spec.group_of(address).is_some_and(|group| group.service.is_some() && group.count > 1) =>
+        {
             Some("it gets its data from the other members of its service")
         }
         _ => None,
@@ -341,13 +343,14 @@ pub fn order(
     next.approvals.retain(|approval| {
         let is_replaced = match approval {
             Approval::Replace { .. } => true,
-            Approval::ReplaceVolume(_) | Approval::Restore { .. } => snapshot.is_some(),
+            Approval::ReplaceVolume(_) | Approval::Restore { .. } | Approval::ReturnVolume { .. } => source.is_some(),
             Approval::Outage(_) | Approval::Rejoin(_) => false,
         };
         *approval.address() != address || !is_replaced
     });
-    next.approvals.insert(match snapshot {
-        Some(snapshot) => Approval::Restore { address: address.clone(), after, snapshot: snapshot.clone() },
+    next.approvals.insert(match source.cloned() {
+        Some(VolumeSource::Snapshot(snapshot)) => Approval::Restore { address: address.clone(), after, snapshot },
+        Some(VolumeSource::Retired(volume)) => Approval::ReturnVolume { address: address.clone(), after, volume },
         None => Approval::Replace { address: address.clone(), after },
     });
     next.format = next.needed_format();
@@ -743,8 +746,10 @@ mod tests {
         let (m1, m9) = (Address::from("managers.m1"), Address::from("managers.m9"));
         let restore = |id: &str| Approval::Restore { address: m1.clone(), after: Generation(1), snapshot: id.into() };
         let paused = pause(&state_of(&spec), "maintenance").expect("it is not being destroyed");
-        let ordered = order(&paused, &spec, &m1, Some(&"snap-1".into())).expect("m1 has a volume");
-        let ordered = order(&ordered, &spec, &m1, Some(&"snap-2".into())).expect("m1 has a volume");
+        let ordered =
+            order(&paused, &spec, &m1, Some(&VolumeSource::Snapshot("snap-1".into()))).expect("m1 has a volume");
+        let ordered =
+            order(&ordered, &spec, &m1, Some(&VolumeSource::Snapshot("snap-2".into()))).expect("m1 has a volume");
         assert_eq!(ordered.approvals, BTreeSet::from([restore("snap-2")]));
         let both = order(&ordered, &spec, &m1, None).expect("m1 is there").approvals;
         assert!(both.contains(&restore("snap-2")), "a new machine does not cancel it");

@@ -365,6 +365,13 @@ impl<'s> Planner<'s> {
                         || live.any(|machine| machine.ownership.generation >= *after)
                 }
                 Approval::Restore { address, .. } => input.spec.volume(address).is_none(),
+                Approval::ReturnVolume { address, volume, .. } => {
+                    let is_listed = input
+                        .inventory
+                        .all_volumes()
+                        .any(|listed| listed.id == *volume && listed.ownership.address == *address);
+                    input.spec.volume(address).is_none() || (input.inventory.complete && !is_listed)
+                }
                 Approval::Outage(_) => false,
             };
             if is_unused {

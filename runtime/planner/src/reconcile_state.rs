@@ -334,7 +334,10 @@ impl ReconcileState {
         }
         let creates = matches!(
             call.action,
-            Action::CreateMachine(_) | Action::CreateVolume { .. } | Action::CreateResource { .. }
+            Action::CreateMachine(_)
+                | Action::CreateVolume { .. }
+                | Action::ReturnVolume { .. }
+                | Action::CreateResource { .. }
         );
         if !self.retries.answered(call, outcome, now, policy) || !creates {
             return;
@@ -667,7 +670,8 @@ fn request_key(action: &Action) -> String {
         Action::ChangeVolume { volume, .. }
         | Action::TakeSnapshot { volume, .. }
         | Action::MarkFormed { volume }
-        | Action::RetireVolume { volume } => {
+        | Action::RetireVolume { volume }
+        | Action::ReturnVolume { volume } => {
             format!("{verb} {volume}")
         }
         Action::SetAvailability { node, version, .. }

@@ -649,6 +649,7 @@ fn operator_changes(before: &ClusterState, now: &ClusterState) -> Vec<Effect> {
             Approval::Outage(_) => "replacing it was approved, although the Swarm has no leader until it is back",
             Approval::Rejoin(_) => "rejoining as a new node with the data on its volume was approved",
             Approval::Replace { .. } => "an operator wants a new machine for it",
+            Approval::ReturnVolume { volume, .. } => &format!("an operator wants its retired volume {volume} back"),
             Approval::Restore { snapshot, .. } => &format!("an operator wants its volume restored from {snapshot}"),
         };
         add("approved", Some(approval.address().clone()), text.to_owned());

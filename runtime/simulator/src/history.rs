@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use kit_model::{
     Address, Approval, Call, ClusterState, Epoch, Generation, Inventory, MachineId, NodeId, Outcome, Policy,
-    RevisionId, Spec, SwarmView, Token,
+    RevisionId, Spec, SwarmView, Token, VolumeId,
 };
 
 /// Maximum number of cluster states and writes that are kept. Requests arrive at most 5 minutes late.
@@ -47,6 +47,8 @@ pub(crate) struct History {
     pub(crate) leader: Option<Address>,
     /// Machines created since the member was healthy, or since an operator resumed it.
     pub(crate) creations: BTreeMap<Address, Vec<Creation>>,
+    /// Volumes that members had when the operator ordered or approved their replacement.
+    pub(crate) released_volumes: BTreeSet<VolumeId>,
     /// The last request for each address.
     pub(crate) repeats: BTreeMap<Address, Repeat>,
 }
@@ -184,6 +186,7 @@ impl History {
             elected_ms: 0,
             leader: None,
             creations: BTreeMap::new(),
+            released_volumes: BTreeSet::new(),
             repeats: BTreeMap::new(),
         }
     }

@@ -108,6 +108,16 @@ impl ScheduleGenerator<'_> {
         self.manager()
     }
 
+    /// Returns a member of a stateful service, or any member if there is none.
+    fn reporting_member(&mut self) -> Target {
+        let services = self.cluster.spec().groups.values().filter(|group| group.service.is_some());
+        let members: Vec<&Address> = services.flat_map(|group| &group.members).collect();
+        match self.random.pick(&members) {
+            Some(&address) => Target::Address(address.clone()),
+            None => self.any_member(),
+        }
+    }
+
     /// Returns a manager that may lose its state, if a majority keeps it.
     fn replaceable_manager(&mut self) -> Option<Target> {
         let managers = self.cluster.managers();
@@ -153,6 +163,7 @@ impl ScheduleGenerator<'_> {
                 None => return,
             },
             FaultKind::UnmanagedResource => Some(self.named_manager()),
+            FaultKind::FalseReport => Some(self.reporting_member()),
             FaultKind::Kill
             | FaultKind::Replace
             | FaultKind::Stop

@@ -437,7 +437,12 @@ mod tests {
                 is_member: false,
                 remove: Some((
                     "store.e3".into(),
-                    ServiceMember { ip: [10, 0, 0, 3].into(), since: Generation(1), stage: ServiceStage::Joined },
+                    ServiceMember {
+                        ip: [10, 0, 0, 3].into(),
+                        since: Generation(1),
+                        stage: ServiceStage::Joined,
+                        removed_by: None,
+                    },
                 )),
             },
             scripts: serde_json::from_str(&format!("{{{run}, {health}, {scripts}}}")).unwrap(),

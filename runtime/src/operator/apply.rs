@@ -11,7 +11,7 @@ use std::time::Duration;
 use kit_graph::{Graph, Instance};
 use kit_model::{
     Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid, Commit, ErrorClass,
-    Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, SnapshotId, Spec, Step,
+    Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, Spec, Step, Volume, VolumeSource,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
 use kit_swarm::failpoints::{Point, fail_point};
@@ -420,21 +420,21 @@ impl Operator {
     ///
     /// # Errors
     /// If no manager answers, the member does not exist or cannot be replaced, or the cluster is being destroyed.
-    pub async fn order(&self, address: &Address, snapshot: Option<&SnapshotId>) -> Result<Changed, OperatorError> {
+    pub async fn order(&self, address: &Address, source: Option<&VolumeSource>) -> Result<Changed, OperatorError> {
         let reached = self.reach_for(None).await?;
         let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
         let committed = self.spec_at(&reached, &cluster_state.revision).await?;
         self.change_state(None, None, &|cluster_state| {
-            kit_planner::order(cluster_state, &committed, address, snapshot).map_err(refused)
+            kit_planner::order(cluster_state, &committed, address, source).map_err(refused)
         })
         .await
     }
 
-    /// Returns the snapshots of a member's volumes, the newest first.
+    /// Returns the snapshots of a member's volumes, and its retired volumes, each the newest first.
     ///
     /// # Errors
-    /// If the provider does not answer, or the cluster or the member does not exist, or it has no snapshot.
-    pub async fn snapshots(&self, address: &Address) -> Result<Vec<Snapshot>, OperatorError> {
+    /// If the provider does not answer, or the cluster or the member does not exist, or it has neither.
+    pub async fn restore_sources(&self, address: &Address) -> Result<(Vec<Snapshot>, Vec<Volume>), OperatorError> {
         let known = self.last_known_graph().await.and_then(|(_, graph)| Spec::from_graph(&graph).ok());
         let why = match known.as_ref().map(|spec| (spec.content_of(address), spec.volume(address))) {
             Some((None, None)) => return Err(refused(ChangeRefused::NoSuchAddress { address: address.clone() })),
@@ -445,10 +445,13 @@ impl Operator {
         };
         let uid = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?.uid;
         let snapshots = self.call_provider(self.backend.provider().snapshots(&uid, address)).await?;
-        if snapshots.is_empty() {
+        let mut retired = self.list(&uid, known.as_ref()).await?.retired;
+        retired.retain(|volume| volume.ownership.address == *address);
+        retired.sort_by_key(|volume| std::cmp::Reverse(volume.ownership.generation));
+        if snapshots.is_empty() && retired.is_empty() {
             return Err(OperatorError::new(codes::CHANGE_REFUSED, format!("{address} has no snapshots: {why}")));
         }
-        Ok(snapshots)
+        Ok((snapshots, retired))
     }
 
     /// Commits the destruction, which ends all repairs. `managers` are the machines of the managers.

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use kit_model::{Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSpec};
+use kit_model::{
+    Action, Address, Approval, Condition, GroupSpec, Machine, Operation, Spec, Token, VolumeSource, VolumeSpec,
+};
 
 use super::{MemberContext, Planner, StepResult};
 use crate::repair;
@@ -23,14 +25,14 @@ impl<'s> Planner<'s> {
             return Ok(false);
         }
         let approval = Approval::ReplaceVolume(address.clone());
-        let newest = match self.restore_order(address) {
+        let is_former = match self.restore_order(address) {
             // A machine may exist that expects this volume.
             _ if operation.request_hash.is_some() => return Ok(true),
-            Some((_, after)) => after,
-            None if self.is_approved(&approval) => operation.generation,
+            Some((source, after)) => !source.is_restored(volume, after),
+            None if self.is_approved(&approval) => volume.ownership.generation < operation.generation,
             None => return Ok(true),
         };
-        if volume.ownership.generation < newest {
+        if is_former {
             self.add_step(&it.address, Action::RetireVolume { volume: volume.id.clone() }, "an operator replaces it")?;
             return Ok(false);
         }
@@ -68,16 +70,17 @@ impl<'s> Planner<'s> {
         if input.reconcile_state.retries.is_lost(&it.address, &token, input.inventory.at) {
             return self.count_failure(it, operation, "the provider does not list the new data volume", None);
         }
+        let source = restore.map(|(source, _)| source);
         let action = Action::CreateVolume {
             address: address.clone(),
             generation: operation.generation,
             properties: Arc::new(wanted.properties.clone()),
             machine: Arc::clone(&wanted.member.machine),
             ip: wanted.member.ip,
-            snapshot: restore.map(|(snapshot, _)| snapshot),
+            snapshot: source.as_ref().and_then(VolumeSource::snapshot).cloned(),
             token,
         };
-        self.add_step(&it.address, action, "it has no data volume")
+        self.add_volume_step(it, source, action, "it has no data volume")
     }
 
     /// True if a former machine of the member had a data volume.

@@ -57,10 +57,16 @@ impl<'s> Planner<'s> {
             Approval::Replace { address, after } if *address == it.address => {
                 it.observed.live().any(|machine| machine.ownership.generation < *after)
             }
-            Approval::Restore { address, after, .. } if *address.owner().as_ref().unwrap_or(address) == it.address => {
-                self.input.observed.member(address).volume().is_none_or(|volume| volume.ownership.generation < *after)
-            }
-            _ => false,
+            _ => approval.restoration().is_some_and(|(source, after)| {
+                let address = approval.address();
+                *address.owner().as_ref().unwrap_or(address) == it.address
+                    && self
+                        .input
+                        .observed
+                        .member(address)
+                        .volume()
+                        .is_none_or(|volume| !source.is_restored(volume, after))
+            }),
         })
     }
 

@@ -10,9 +10,10 @@ use std::sync::Arc;
 use kit_model::{
     Action, Address, Approval, Availability, BootReport, Condition, Generation, GroupSpec, HostProblem, MEMBER_LABEL,
     Machine, MachineId, MachineRequest, MachineState, NewNodeReason, Node, NodeRole, NodeState, Operation,
-    OperationKind, Reachability, RevisionId, Role, ServiceStage, SnapshotId, Token, Volume,
+    OperationKind, Reachability, RevisionId, Role, ServiceStage, Token, Volume, VolumeSource,
 };
 
+use super::service::former_volume;
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::observed::NodeHealth;
 use crate::repair::{self, RepairStep, machine_request, with_boot};
@@ -774,9 +775,7 @@ impl<'s> Planner<'s> {
         }
         // The data of a member that left its service is of no use when it joins again.
         let joined = self.service_member(it).filter(|member| member.stage == ServiceStage::Joining);
-        let joins_service = joined.is_some();
-        let is_replaced =
-            restore.is_some() || joins_service || self.is_approved(&Approval::ReplaceVolume(address.clone()));
+        let is_replaced = restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
         let Some(volume) = it.observed.volume() else {
             input.check_absence(input.reconcile_state.volume_absence(address))?;
             if self.has_lost_volume(it) {
@@ -798,12 +797,14 @@ impl<'s> Planner<'s> {
             self.create_volume(it, operation)?;
             return Ok(false);
         };
-        let newest = match (&restore, joined) {
-            (Some((_, after)), _) => *after,
-            (None, Some(member)) => member.since,
-            (None, None) => operation.generation,
+        let is_former = match (&restore, joined) {
+            (Some((source, after)), _) => !source.is_restored(volume, *after),
+            (None, Some(member)) => volume.ownership.generation < member.since,
+            (None, None) => is_replaced && volume.ownership.generation < operation.generation,
         };
-        let is_former = is_replaced && volume.ownership.generation < newest;
+        if is_former && !is_replaced {
+            return Err(former_volume(volume));
+        }
         let is_new_node = is_former || self.is_approved(&Approval::Rejoin(address.clone()));
         if (is_new_node && !self.remove_nodes(it)?) || !self.free_volume(it, volume)? {
             return Ok(false);
@@ -812,14 +813,15 @@ impl<'s> Planner<'s> {
             self.add_step(
                 address,
                 Action::RetireVolume { volume: volume.id.clone() },
-                match () {
-                    () if restore.is_some() => "a snapshot replaces it",
-                    () if joins_service => "its member joins the service again",
-                    () => "replacing the volume was approved",
+                if restore.is_some() {
+                    "an operator restores another one"
+                } else {
+                    "replacing the volume was approved"
                 },
             )?;
         } else if restore.is_some() {
             self.next_state.end_order(address);
+            self.keep_service_data(it);
         } else if is_replaced {
             // An approval to rejoin stays: the volume may be from a snapshot that the operator gave up.
             self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
@@ -844,29 +846,43 @@ impl<'s> Planner<'s> {
         if input.reconcile_state.retries.is_lost(&it.address, &token, input.inventory.at) {
             return self.count_failure(it, operation, "the provider does not list the new volume", None);
         }
-        let snapshot = self.restore_order(&it.address).map(|(snapshot, _)| snapshot);
+        let source = self.restore_order(&it.address).map(|(source, _)| source);
         let action = Action::CreateVolume {
             address: it.address.clone(),
             generation: operation.generation,
             properties,
             machine: Arc::clone(&member.machine),
             ip: member.ip,
-            snapshot: snapshot.clone(),
+            snapshot: source.as_ref().and_then(VolumeSource::snapshot).cloned(),
             token,
         };
-        if snapshot.is_some() {
-            // Its Swarm state is as old as the snapshot: a manager with an old Raft log could break the promises of the quorum.
+        if source.is_some() {
+            // Its Swarm state is as old as its data: a manager with an old Raft log could break the promises of the quorum.
             self.next_state.approve(Approval::Rejoin(it.address.clone()));
         }
-        self.add_step(&it.address, action, "none exists")
+        self.add_volume_step(it, source, action, "none exists")
     }
 
-    /// Returns the snapshot that an operator wants for a member, and the first generation of its new volume.
-    pub(super) fn restore_order(&self, address: &Address) -> Option<(SnapshotId, Generation)> {
-        self.next_state.state().approvals.iter().find_map(|approval| match approval {
-            Approval::Restore { address: of, after, snapshot } if of == address => Some((snapshot.clone(), *after)),
-            _ => None,
-        })
+    /// Requests a missing volume: the retired one if that is the `source`, or else the `creation`.
+    pub(super) fn add_volume_step(
+        &mut self,
+        it: &MemberContext<'s>,
+        source: Option<VolumeSource>,
+        creation: Action,
+        why: &str,
+    ) -> StepResult {
+        match source {
+            Some(VolumeSource::Retired(volume)) => {
+                self.add_step(&it.address, Action::ReturnVolume { volume }, "an operator wants it back")
+            }
+            _ => self.add_step(&it.address, creation, why),
+        }
+    }
+
+    /// Returns the data that an operator wants for a member, and the first generation of its new volume.
+    pub(super) fn restore_order(&self, address: &Address) -> Option<(VolumeSource, Generation)> {
+        let approvals = self.next_state.state().approvals.iter();
+        approvals.filter(|approval| approval.address() == address).find_map(Approval::restoration)
     }
 
     /// Takes due snapshots of healthy members. Others wait, so that no request of a repair is lost among them.

@@ -1,13 +1,17 @@
 //! Stateful services, such as etcd. Their members join, stop and leave one at a time, while all others are healthy.
 //!
 //! A service that gets several members at once, or a longer list of members before its old ones know it, splits or loses its data.
+//!
+//! A member's report is never an order. A removal counts only if the cluster state ordered it from the member that reports it. A member that
+//! joins again gives up its volume only with an operator's approval.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
 use kit_model::{
-    Address, BootReport, ClusterState, Condition, Generation, GroupSpec, Machine, Membership, Operation, OperationKind,
-    ServiceMember, ServiceReport, ServiceStage, Spec,
+    Address, Approval, BootReport, ClusterState, Condition, Generation, GroupSpec, Machine, Membership, Operation,
+    OperationKind, ServiceMember, ServiceReport, ServiceStage, Spec, Volume,
 };
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
@@ -19,6 +23,7 @@ struct Removal {
     member: ServiceMember,
     /// Healthy member whose machine removes it.
     by: Address,
+    by_ip: IpAddr,
 }
 
 /// Returns the members of the service of `address`, for the orders of its machine. `None` if neither the revision nor the service has
@@ -38,7 +43,8 @@ pub fn membership(
     let is_member = recorded.is_some();
     let others = members.iter().map(|(id, member)| (id.clone(), member.ip));
     let members = others.chain([(id.to_owned(), ip)]).collect();
-    let removal = next_removal(state, group, services).filter(|removal| removal.by == *address);
+    let is_ordered = |removal: &Removal| removal.by == *address && removal.member.removed_by == Some(removal.by_ip);
+    let removal = next_removal(state, group, services).filter(is_ordered);
     Some(Membership { ip, members, is_member, remove: removal.map(|removal| (removal.address, removal.member)) })
 }
 
@@ -66,19 +72,21 @@ pub fn service_reports(findings: &[(Address, BootReport)]) -> BTreeMap<Address, 
 
 /// Returns the next member to remove from a service, while every joined member that stays is healthy, which proves that the service has a
 /// quorum. Members that are down leave first. Others wait until all new members joined.
+///
+/// An order may have been carried out already. So it is finished first, even if the revision has its member again.
 fn next_removal(
     state: &ClusterState,
     group: &GroupSpec,
     services: &BTreeMap<Address, ServiceReport>,
 ) -> Option<Removal> {
     let members = state.services.get(&group.name)?;
-    if members.keys().all(|id| group.members.iter().any(|address| address.within_group() == Some(id))) {
+    if members.iter().all(|(id, member)| stays(group, id, member)) {
         return None;
     }
     let is_healthy = |address: &Address| services.get(address).is_some_and(|report| report.failure.is_none());
     let has_joined = |address: &&Address| {
         let member = address.within_group().and_then(|id| members.get(id));
-        member.is_some_and(|member| member.stage == ServiceStage::Joined)
+        member.is_some_and(|member| member.stage == ServiceStage::Joined && member.removed_by.is_none())
     };
     let joined: Vec<&Address> = group.members.iter().filter(has_joined).collect();
     if !joined.iter().all(|address| is_healthy(address)) {
@@ -86,15 +94,34 @@ fn next_removal(
     }
     let is_complete = joined.len() == group.members.len();
     let all = members.iter().map(|(id, member)| (Address::new(format!("{}.{id}", group.name)), *member));
-    let leaving = all.filter(|(address, _)| !group.members.contains(address) && (is_complete || !is_healthy(address)));
-    let (address, member) = leaving.min_by_key(|(address, _)| (is_healthy(address), Reverse(address.clone())))?;
-    Some(Removal { address, member, by: (*joined.first()?).clone() })
+    let leaving = all.filter(|(address, member)| {
+        member.removed_by.is_some() || (!group.members.contains(address) && (is_complete || !is_healthy(address)))
+    });
+    let turn = |(address, member): &(Address, ServiceMember)| {
+        (member.removed_by.is_none(), is_healthy(address), Reverse(address.clone()))
+    };
+    let (address, member) = leaving.min_by_key(turn)?;
+    let by = *joined.first()?;
+    Some(Removal { address, member, by: by.clone(), by_ip: members.get(by.within_group()?)?.ip })
+}
+
+/// True if the revision has a member, and its removal is not ordered.
+fn stays(group: &GroupSpec, id: &str, member: &ServiceMember) -> bool {
+    member.removed_by.is_none() && group.members.iter().any(|address| address.within_group() == Some(id))
+}
+
+/// Returns the condition of a member that must join its service again, and has a volume from before.
+pub(super) fn former_volume(volume: &Volume) -> Condition {
+    let why =
+        format!("the member has left its service, and can join again only with an empty one. Kit keeps {}", volume.id);
+    Condition::NewNode { node: None, why, keeps_disk: false }
 }
 
 impl<'s> Planner<'s> {
     /// Plans the next steps of a stateful service.
     pub(super) fn plan_service(&mut self, group: &'s GroupSpec) {
         self.record_members(group);
+        self.order_removal(group);
         for address in &group.members {
             let it = MemberContext::new(self.input, group, address);
             if self.service_member(&it).is_some() {
@@ -106,7 +133,8 @@ impl<'s> Planner<'s> {
         }
         let members = self.next_state.state().services.get(&group.name);
         let has_changed = members.is_none_or(|members| {
-            members.len() != group.members.len() || members.values().any(|member| member.stage == ServiceStage::Joining)
+            let changes = |member: &ServiceMember| member.stage == ServiceStage::Joining || member.removed_by.is_some();
+            members.len() != group.members.len() || members.values().any(changes)
         });
         if !has_changed {
             self.update_members(group);
@@ -124,7 +152,7 @@ impl<'s> Planner<'s> {
             let since = self.next_state.generation();
             let member = |address: &Address| {
                 let ip = input.spec.members.get(address)?.ip?;
-                Some((address.within_group()?.to_owned(), ServiceMember { ip, since, stage }))
+                Some((address.within_group()?.to_owned(), ServiceMember { ip, since, stage, removed_by: None }))
             };
             let first = group.members.iter().filter(|address| !returns || has_data(address));
             let members = first.filter_map(member).collect();
@@ -134,7 +162,11 @@ impl<'s> Planner<'s> {
         for (by, report) in &input.swarm.services {
             let Some((removed, since)) = &report.removed else { continue };
             if by.group() == group.name && removed.group() == group.name && removed != by {
-                members.retain(|id, member| removed.within_group() != Some(id) || member.since != *since);
+                let Some(reporter) = by.within_group().and_then(|id| members.get(id)).copied() else { continue };
+                let is_ordered = |member: &ServiceMember| member.removed_by == Some(reporter.ip);
+                members.retain(|id, member| {
+                    removed.within_group() != Some(id) || member.since != *since || !is_ordered(member)
+                });
             }
         }
         for (id, member) in &mut members {
@@ -144,6 +176,25 @@ impl<'s> Planner<'s> {
             if input.observed.is_healthy(&address) && input.observed.member(&address).live().all(is_new) {
                 member.stage = ServiceStage::Joined;
             }
+        }
+        self.next_state.set_service(&group.name, members);
+    }
+
+    /// Records which member removes which one next. Its machine gets the order once it is committed.
+    fn order_removal(&mut self, group: &GroupSpec) {
+        let Some(members) = self.next_state.state().services.get(&group.name) else { return };
+        if members.iter().all(|(id, member)| stays(group, id, member)) {
+            return;
+        }
+        let mut members = members.clone();
+        if let Some(removal) = next_removal(self.next_state.state(), group, &self.input.swarm.services)
+            && let Some(member) = removal.address.within_group().and_then(|id| members.get_mut(id))
+        {
+            member.removed_by = Some(removal.by_ip);
+        }
+        if !members.iter().any(|(id, member)| stays(group, id, member) && member.stage == ServiceStage::Joined) {
+            // No member is left to carry out an order.
+            members.values_mut().for_each(|member| member.removed_by = None);
         }
         self.next_state.set_service(&group.name, members);
     }
@@ -162,16 +213,45 @@ impl<'s> Planner<'s> {
         };
         let Some(ip) = it.member.and_then(|member| member.ip) else { return };
         let mut members = members.clone();
-        let has_data = members.iter().any(|(other, member)| other != id && member.stage == ServiceStage::Joined);
+        let has_data = self.others_have_data(it);
         let stage = if has_data { ServiceStage::Joining } else { ServiceStage::First };
-        members.insert(id.to_owned(), ServiceMember { ip, since, stage });
+        members.insert(id.to_owned(), ServiceMember { ip, since, stage, removed_by: None });
         self.next_state.set_service(&it.group.name, members);
+    }
+
+    /// Records that a member does not join its service, because an operator gave it a volume with data.
+    pub(super) fn keep_service_data(&mut self, it: &MemberContext<'s>) {
+        let Some(mut members) = self.next_state.state().services.get(&it.group.name).cloned() else { return };
+        if let Some(member) = it.address.within_group().and_then(|id| members.get_mut(id)) {
+            member.stage = ServiceStage::Joined;
+        }
+        self.next_state.set_service(&it.group.name, members);
+    }
+
+    /// True if another member has the data of the service.
+    fn others_have_data(&self, it: &MemberContext<'s>) -> bool {
+        let mut members = self.next_state.state().services.get(&it.group.name).into_iter().flatten();
+        members.any(|(id, member)| it.address.within_group() != Some(id) && member.stage == ServiceStage::Joined)
     }
 
     /// Creates the machine of a new member, if all others are healthy and none of them is being replaced.
     fn start_joining(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let is_approved = self.is_approved(&Approval::ReplaceVolume(it.address.clone()));
+        if let Some(volume) = it
+            .observed
+            .volume()
+            .filter(|_| !is_approved && self.restore_order(&it.address).is_none() && self.others_have_data(it))
+        {
+            return Err(former_volume(volume));
+        }
+        // A repair from before its removal may still create a machine, which would get the former volume.
+        let has_requested = self.input.state.operations.get(&it.address).is_some_and(|own| own.request_hash.is_some());
+        let left_ms = self.confirmation_wait_ms(it);
+        if has_requested && left_ms > 0 && it.observed.live().next().is_none() {
+            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
+        }
         let is_busy = |(address, operation): &(&Address, &Operation)| {
-            it.group.members.contains(address) && operation.kind != OperationKind::Remove
+            **address != it.address && it.group.members.contains(address) && operation.kind != OperationKind::Remove
         };
         let busy = self.next_state.state().operations.iter().find(is_busy).map(|(address, _)| address.clone());
         if let Some(address) = busy.or_else(|| self.unhealthy_member(it)) {

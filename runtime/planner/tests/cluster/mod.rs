@@ -398,6 +398,10 @@ impl TestCluster {
                 }
                 self.swarm.nodes.push(added);
             }
+            "retired" => {
+                let (id, ownership) = (words[1].into(), ownership(&address(2), 0, "volume"));
+                self.inventory.retired.push(Volume { id, ownership, state: VolumeState::Available, formed: false });
+            }
             "unmanaged" => self.inventory.unmanaged.push(UnmanagedResource {
                 ip: words[1].parse().unwrap_or_else(|_| panic!("no address: {line}")),
                 what: words[2..].join(" "),
@@ -473,6 +477,7 @@ impl TestCluster {
                     "replace-volume" => Approval::ReplaceVolume(at),
                     "rejoin" => Approval::Rejoin(at),
                     "replace" => Approval::Replace { address: at, after: Generation(4) },
+                    "return" => Approval::ReturnVolume { address: at, after: Generation(4), volume: words[3].into() },
                     "restore" => Approval::Restore { address: at, after: Generation(4), snapshot: words[3].into() },
                     _ => Approval::Outage(at),
                 });
@@ -487,7 +492,10 @@ impl TestCluster {
             "members" => {
                 let member = |id: &&str| {
                     let ip = ip_of(&Address::new(format!("store.{id}"))).expect("an IP address");
-                    ((*id).to_owned(), ServiceMember { ip, since: Generation(0), stage: ServiceStage::Joined })
+                    (
+                        (*id).to_owned(),
+                        ServiceMember { ip, since: Generation(0), stage: ServiceStage::Joined, removed_by: None },
+                    )
                 };
                 self.state.services.insert("store".to_owned(), words[1..].iter().map(member).collect());
                 self.state.format = self.state.needed_format();
@@ -496,6 +504,12 @@ impl TestCluster {
                 let members = self.state.services.get_mut("store").expect("a service");
                 let member = members.get_mut(words[1]).expect("a member");
                 member.stage = ServiceStage::Joining;
+                member.since = Generation(after("since").map_or(0, |text| text.parse().expect("a generation")));
+            }
+            "leaving" => {
+                let members = self.state.services.get_mut("store").expect("a service");
+                let remover = members[after("by").expect("a remover")].ip;
+                members.get_mut(words[1]).expect("a member").removed_by = Some(remover);
             }
             "silent" => {
                 for word in &words[1..] {
@@ -766,6 +780,7 @@ fn changes(text: &mut String, before: &ClusterState, after: &ClusterState) {
         after.services.iter().filter(|(group, members)| before.services.get(*group) != Some(*members))
     {
         let member = |(id, member): (&String, &ServiceMember)| match member.stage {
+            _ if let Some(ip) = member.removed_by => format!("{id} (removed by {ip})"),
             ServiceStage::Joined => id.clone(),
             stage => format!("{id} ({stage:?})"),
         };
@@ -825,7 +840,8 @@ fn action(action: &Action) -> String {
         Action::ChangeVolume { volume, .. }
         | Action::TakeSnapshot { volume, .. }
         | Action::MarkFormed { volume }
-        | Action::RetireVolume { volume } => format!("{verb} {volume}"),
+        | Action::RetireVolume { volume }
+        | Action::ReturnVolume { volume } => format!("{verb} {volume}"),
         Action::SetAvailability { node, availability, .. } => format!("{verb} {node} to {availability:?}"),
         Action::SetRole { node, role, .. } => format!("{verb} {node} to {role:?}"),
         Action::SetLabels { node, .. } | Action::RemoveNode { node } => format!("{verb} {node}"),

@@ -339,7 +339,7 @@ fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
         state,
         formed: tags.contains_key(tags::FORMED),
     };
-    Some((shown, tags.contains_key(tags::RETIRED)))
+    Some((shown, tags::is_retired(&tags)))
 }
 
 #[cfg(test)]

@@ -276,6 +276,8 @@ impl AwsProvider {
             Action::MarkFormed { volume } => connection.note(volume, tags::FORMED, "true", call).await,
             Action::ChangeVolume { volume, properties } => connection.change_volume(volume, properties, call).await,
             Action::RetireVolume { volume } => connection.note(volume, tags::RETIRED, "true", call).await,
+            // Managers may set this tag, but may not delete tags.
+            Action::ReturnVolume { volume } => connection.note(volume, tags::RETIRED, "false", call).await,
             Action::ChangeTags { machines, tags } => connection.change_tags(machines, tags, call).await,
             Action::RegisterTargets { load_balancer, machines } => {
                 connection.set_targets(load_balancer, machines, true, call).await

@@ -25,7 +25,7 @@ pub(crate) const TOKEN: &str = "kit:token";
 pub(crate) const REQUEST: &str = "kit:request";
 /// On a volume: it has had the state of an initialized Swarm.
 pub(crate) const FORMED: &str = "kit:formed";
-/// On a volume: it no longer belongs to a member.
+/// On a volume: it no longer belongs to a member, unless the value is `false`.
 pub(crate) const RETIRED: &str = "kit:retired";
 /// On a volume: the time of its last snapshot, as in ISO 8601. It spares a call in each listing.
 pub(crate) const SNAPSHOT: &str = "kit:snapshot";
@@ -48,6 +48,11 @@ pub(crate) const MAX_VALUE_CHARACTERS: usize = 256;
 
 /// Tags by name.
 pub(crate) type Tags = BTreeMap<String, String>;
+
+/// True if a volume with these tags was retired, and not returned to its member since.
+pub(crate) fn is_retired(tags: &Tags) -> bool {
+    tags.get(RETIRED).is_some_and(|value| value != "false")
+}
 
 pub(crate) fn tag(name: &str, value: impl Into<String>) -> Tag {
     Tag::builder().key(name).value(value).build()

@@ -149,7 +149,7 @@ pub(crate) async fn of_member(
 fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVolume> {
     let kept = volumes.iter().filter_map(|volume| {
         let tags: Tags = tags::by_name(volume.tags());
-        let ours = tags::ownership(&tags, uid).is_some() && !tags.contains_key(tags::RETIRED) && !is_going(volume);
+        let ours = tags::ownership(&tags, uid).is_some() && !tags::is_retired(&tags) && !is_going(volume);
         let id = VolumeId::from(volume.volume_id()?);
         let bytes = u64::try_from(volume.size().unwrap_or_default()).unwrap_or_default() * GIB;
         let zone = volume.availability_zone().unwrap_or_default().to_owned();

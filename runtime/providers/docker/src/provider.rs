@@ -206,6 +206,7 @@ impl DockerProvider {
             Action::ForceDetach { volume, machine } => engine.force_detach(uid, volume, machine).await,
             Action::MarkFormed { volume } => engine.note(uid, volume, FORMED, call).await,
             Action::RetireVolume { volume } => engine.note(uid, volume, RETIRED, call).await,
+            Action::ReturnVolume { volume } => engine.return_volume(uid, volume, call).await,
             Action::ChangeVolume { .. }
             | Action::TakeSnapshot { .. }
             | Action::ChangeTags { .. }

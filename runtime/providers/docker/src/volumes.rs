@@ -132,6 +132,19 @@ impl Engine {
         Ok(holder(&containers, uid, volume.as_str()))
     }
 
+    /// Gives a retired volume back to its member.
+    pub(crate) async fn return_volume(
+        &self,
+        uid: &ClusterUid,
+        volume: &VolumeId,
+        call: &mut GuardedCall<'_>,
+    ) -> Result<(), Outcome> {
+        // Fails unless the volume belongs to the cluster.
+        self.holder_of(uid, volume).await?;
+        call.check_lease()?;
+        self.remove_volume_named(&names::retired(volume)).await.map_err(EngineError::into_outcome)
+    }
+
     /// Removes a volume with its data, and then its records.
     pub(crate) async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
         let there = self.volume(volume.as_str()).await.map_err(EngineError::into_provider)?;

@@ -168,7 +168,7 @@ pub struct SimVolume {
     pub(crate) made_ms: u64,
     /// Write-once tag: the volume has or had the state of a manager.
     pub formed: bool,
-    /// Write-once tag: the volume no longer belongs to a member.
+    /// True while the volume no longer belongs to a member.
     pub retired: bool,
     /// Content.
     pub disk: Disk,

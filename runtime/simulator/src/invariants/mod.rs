@@ -91,6 +91,7 @@ invariants! {
     "I21" "the same request more than three times without an effect" limits::i21;
     "I22" "an unknown state treated as dead" observations::i22;
     "I24" "a promised repair that does not start in time, or a healthy status of a cluster that is not" i24;
+    "I23" "a volume retired without an order" services::i23;
     "I27" "a worker that votes" quorum::i27;
     "I28" "a stateful service split in two, or stopped by Kit" services::i28;
 }

@@ -76,11 +76,8 @@ pub(super) fn i6(input: &CheckInput<'_>) -> Result<(), String> {
     let Action::RetireVolume { volume } = &sent.call.action else { return Ok(()) };
     let Some(found) = input.cloud.volume(volume) else { return Ok(()) };
     let owner = &found.ownership.address;
-    let is_approval = |approval: &Approval| matches!(approval, Approval::ReplaceVolume(address) | Approval::Restore { address, .. } if address == owner);
-    let members = input.history.state.as_ref().and_then(|state| state.services.get(owner.group()));
-    let member = members.zip(owner.within_group()).and_then(|(members, id)| members.get(id));
-    let has_left = member.is_some_and(|member| found.ownership.generation < member.since);
-    if !has_left && !input.history.state.iter().flat_map(|state| &state.approvals).any(is_approval) {
+    let is_approval = |approval: &Approval| matches!(approval, Approval::ReplaceVolume(address) | Approval::Restore { address, .. } | Approval::ReturnVolume { address, .. } if address == owner);
+    if !input.history.state.iter().flat_map(|state| &state.approvals).any(is_approval) {
         return Err(format!("{volume} of {owner} is retired without approval"));
     }
     // The approval is for a lost volume.
@@ -114,7 +111,8 @@ pub(super) fn i9(input: &CheckInput<'_>) -> Result<(), String> {
     if let Action::AttachVolume { volume, .. }
     | Action::ForceDetach { volume, .. }
     | Action::MarkFormed { volume }
-    | Action::RetireVolume { volume } = action
+    | Action::RetireVolume { volume }
+    | Action::ReturnVolume { volume } = action
         && input.cloud.volume(volume).is_some_and(|found| found.ownership.uid != *input.uid)
     {
         return error(volume.as_str());

@@ -1,10 +1,22 @@
-//! Stateful services: I28.
+//! Stateful services and their volumes: I23, I28.
 
 use kit_model::{Action, Address, Authority};
 
 use super::CheckInput;
 use super::ownership::reported;
 use crate::history::{Actor, Event, SentCall};
+
+/// A volume with data is retired only if the operator gave up this very volume.
+pub(super) fn i23(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let Action::RetireVolume { volume } = &sent.call.action else { return Ok(()) };
+    match input.cloud.volume(volume) {
+        Some(found) if found.disk.formatted && !input.history.released_volumes.contains(volume) => {
+            Err(format!("{volume} of {} is retired, but no operator ordered that", found.ownership.address))
+        }
+        _ => Ok(()),
+    }
+}
 
 /// A member may only be stopped if the others have a majority, as far as the leader knew.
 pub(super) fn i28(input: &CheckInput<'_>) -> Result<(), String> {

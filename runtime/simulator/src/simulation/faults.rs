@@ -106,6 +106,7 @@ impl Simulation {
             FaultKind::Expire => return self.inject(&CloudFault::ExpireCertificate(member)),
             FaultKind::StaleVoter => return self.inject(&CloudFault::RejoinWiped(member)),
             FaultKind::Impersonate => return self.inject(&CloudFault::Impersonate(member)),
+            FaultKind::FalseReport => return self.liars.extend([member]),
             FaultKind::FreezeMachine => {
                 self.inject(&CloudFault::Freeze(member));
                 return self.freeze(target, for_ms, "");
@@ -251,6 +252,7 @@ impl Simulation {
                 self.check_as_operator(0);
             }
             (FaultKind::Cut | FaultKind::Isolate, Some(target)) => self.inject(&CloudFault::Mend(target)),
+            (FaultKind::FalseReport, Some(target)) => _ = self.liars.remove(&target),
             (FaultKind::FreezeMachine, Some(target)) => self.inject(&CloudFault::Thaw(target)),
             (FaultKind::UnmanagedResource, Some(target)) => {
                 if let Some(ip) = self.ip_of(&target) {

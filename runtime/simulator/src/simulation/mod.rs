@@ -1,6 +1,7 @@
 //! State of one run: virtual time, the controllers, an operator, faults, and the simulated cloud.
 
 mod controller;
+mod false_reports;
 mod faults;
 mod hosts;
 mod operator;
@@ -146,6 +147,8 @@ pub(crate) struct Simulation {
     has_partial_listings: bool,
     /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their orders.
     services_ordered: Option<(StateVersion, u64)>,
+    /// Members that send false reports.
+    liars: BTreeSet<Address>,
     /// Members without a running Docker Engine.
     without_docker: BTreeSet<Address>,
     /// IP addresses that an unmanaged resource takes once they are free.
@@ -186,6 +189,7 @@ impl Simulation {
             requests_in_flight: 0,
             has_partial_listings: false,
             services_ordered: None,
+            liars: BTreeSet::new(),
             without_docker: BTreeSet::new(),
             unmanaged_ips: BTreeSet::new(),
         };

@@ -217,6 +217,12 @@ impl Simulation {
             self.operator.changes.pop_front();
             return;
         };
+        // A commit without an answer may still take effect.
+        if let Change::Order(member, Some(_))
+        | Change::Resume(ResumeOptions { address: Some(member), replace_volume: true, .. }) = change
+        {
+            self.history.released_volumes.extend(self.cloud.volumes_at(member).map(|volume| volume.id.clone()));
+        }
         if let CommitResult::Committed(_) = self.cloud.update_state(&via, version, &next, self.at_ms) {
             self.operator.changes.pop_front();
             if let Some(wanted) = wanted {
@@ -265,7 +271,9 @@ impl Simulation {
             }
             Change::Pause => None,
             Change::Order(member, snapshot) => {
-                let next = order(state, &committed, member, snapshot.as_ref()).ok()?;
+                let next =
+                    order(state, &committed, member, snapshot.clone().map(kit_model::VolumeSource::Snapshot).as_ref())
+                        .ok()?;
                 let what = snapshot.as_ref().map_or("machine".to_owned(), |snapshot| format!("volume from {snapshot}"));
                 Some((next, None, format!("orders a new {what} for {member}")))
             }

@@ -140,6 +140,7 @@ impl Simulation {
                 seen.swarm = Some(self.cloud.nodes(&member, at_ms).map(Arc::new));
                 seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
                 self.order_services(&seen);
+                self.falsify_reports(&mut seen);
                 None
             }
         };

@@ -143,8 +143,9 @@ impl SimCloud {
             Action::TakeSnapshot { volume, keep, .. } => self.take_snapshot(uid, volume, *keep),
             // Its snapshots are the only field that can change, and the leader reads it from the revision.
             Action::ChangeVolume { volume, .. } => self.volume_for(uid, volume).map(drop),
-            Action::MarkFormed { volume } => self.mark_volume(uid, volume, |volume| &mut volume.formed),
-            Action::RetireVolume { volume } => self.mark_volume(uid, volume, |volume| &mut volume.retired),
+            Action::MarkFormed { volume } => self.mark_volume(uid, volume, |volume| volume.formed = true),
+            Action::RetireVolume { volume } => self.mark_volume(uid, volume, |volume| volume.retired = true),
+            Action::ReturnVolume { volume } => self.mark_volume(uid, volume, |volume| volume.retired = false),
             _ => Err(refusal(ErrorClass::Fatal, "InvalidAction", "unsupported request".to_owned())),
         }
     }
@@ -343,11 +344,11 @@ impl SimCloud {
         &mut self,
         uid: &ClusterUid,
         volume: &VolumeId,
-        mark: impl FnOnce(&mut SimVolume) -> &mut bool,
+        mark: impl FnOnce(&mut SimVolume),
     ) -> Result<(), CallError> {
         let key = self.volume_for(uid, volume)?;
         let Some(found) = self.volumes.get_mut(&key) else { return Err(no_such_volume(volume)) };
-        *mark(found) = true;
+        mark(found);
         Ok(())
     }
 
