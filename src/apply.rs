@@ -35,8 +35,8 @@ const HOST_EVERY: Duration = Duration::from_secs(2);
 /// Delay before the next attempt to read the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Default of `--timeout`.
-const TIMEOUT: &str = "30min";
+/// Default of `--timeout`, with the default `start_timeout`.
+const TIMEOUT_MS: u64 = 30 * 60 * 1000;
 
 /// Create or change a cluster and wait until it is up to date
 #[derive(Debug, Args)]
@@ -100,9 +100,9 @@ pub(crate) struct Apply {
     #[arg(long, conflicts_with = "watch")]
     no_follow: bool,
 
-    /// Fail if the cluster is not up to date after this time
-    #[arg(long, value_name = "DURATION", default_value = TIMEOUT, value_parser = duration)]
-    timeout: Duration,
+    /// Fail if the cluster is not up to date after this time [default: 30min; longer with `start_timeout`]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
 
     /// Output format: human or json (one object per event)
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
@@ -136,11 +136,16 @@ impl Apply {
             controller: None,
             listen: Listen::default(),
             no_follow: false,
-            timeout: duration(TIMEOUT).unwrap_or_default(),
+            timeout: None,
             format: Format::default(),
             log: LogOptions::default(),
             pace: None,
         }
+    }
+
+    /// Returns `--timeout`, or its default for `spec`.
+    fn time_limit(&self, spec: &Spec) -> Duration {
+        self.timeout.unwrap_or_else(|| Duration::from_millis(spec.time_for_starts_ms(TIMEOUT_MS)))
     }
 
     /// Applies the file, or runs the controller of this machine if no file is given.
@@ -373,7 +378,14 @@ impl Apply {
             let _serving = serve(listener, &operator, &revision.spec, &members)?;
             if operator.backend.is_provider_api_only() {
                 let begins = async {
-                    Ok(bootstrap_or_restart(&operator, revision, planned.restarts, self.timeout, &shown).await?)
+                    Ok(bootstrap_or_restart(
+                        &operator,
+                        revision,
+                        planned.restarts,
+                        self.time_limit(&revision.spec),
+                        &shown,
+                    )
+                    .await?)
                 };
                 let result: Result<_, Failure> = tokio::select! {
                     result = begins => result,
@@ -386,8 +398,10 @@ impl Apply {
                 return self.wait_through_provider(&operator, revision, &shown, begun, console).await;
             }
             let work = pin!(async {
-                bootstrap_or_restart(&operator, revision, planned.restarts, self.timeout, &shown).await?;
-                let cluster_state = operator.cluster_state(&revision.spec, self.timeout, &*shown).await?;
+                bootstrap_or_restart(&operator, revision, planned.restarts, self.time_limit(&revision.spec), &shown)
+                    .await?;
+                let cluster_state =
+                    operator.cluster_state(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
                 self.cluster_args.share_key(&operator).await?;
                 operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
                 if changes || self.yes {
@@ -424,7 +438,7 @@ impl Apply {
                     operator.evict(&revision.spec, address, &*shown).await?;
                 }
                 if self.allow_outage {
-                    operator.carry_out_outage(&revision.spec, self.timeout, &*shown).await?;
+                    operator.carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
                 }
                 if self.no_follow {
                     return Ok(Arc::clone(&revision.spec));
@@ -432,7 +446,7 @@ impl Apply {
                 match self.watch {
                     true => self.follow_commits(&operator, &revision.spec, &shown).await,
                     false => {
-                        operator.follow(&revision.spec, self.timeout, &*shown).await?;
+                        operator.follow(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
                         operator.prune_hosts(&revision.spec, &*shown).await?;
                         Ok(Arc::clone(&revision.spec))
                     }
@@ -503,7 +517,7 @@ impl Apply {
     ) -> Result<Arc<Spec>, OperatorError> {
         let mut spec = Arc::clone(spec);
         loop {
-            let error = match operator.follow(&spec, self.timeout, shown).await {
+            let error = match operator.follow(&spec, self.time_limit(&spec), shown).await {
                 Ok(_) => return Ok(spec),
                 Err(error) if error.code == kit_runtime::codes::DESTROYED => return Err(error),
                 Err(error) => error,
@@ -539,7 +553,8 @@ impl Apply {
             console.flush()?;
             return Ok(Exit::Fine);
         }
-        let follows = async { Ok(operator.wait_through_provider(revision, self.timeout, shown).await?) };
+        let follows =
+            async { Ok(operator.wait_through_provider(revision, self.time_limit(&revision.spec), shown).await?) };
         let result: Result<_, Failure> = tokio::select! {
             result = follows => result,
             () = interrupt::received() => Err(interrupt::failure()),

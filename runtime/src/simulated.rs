@@ -46,6 +46,9 @@ pub(crate) fn make(graph: &Graph, clouds: &Path) -> Result<SimulatedBackend, Ope
     let directory = clouds.join(file_name::of(&graph.cluster.name));
     let mut settings = SimSettings::from_provider(&graph.cluster.provider)
         .map_err(|why| OperatorError::new(codes::CANNOT_APPLY, format!("{PROVIDER}: {why}")))?;
+    if let Ok(spec) = kit_model::Spec::from_graph(graph) {
+        settings.ticket_ms = spec.ticket_lifetime_ms(settings.ticket_ms);
+    }
     let pace = pace_in(&directory)?;
     settings.scale(1, u64::from(pace));
     let seed = random_seed()

@@ -102,6 +102,20 @@ pub enum BootReport {
     Service(ServiceReport),
     /// The provider recommends replacing this spot instance, because it may reclaim it soon.
     Rebalance(Generation),
+    /// Stage of the boot of the machine with this generation. It is only shown, and changes no step.
+    Stage(Generation, BootStage),
+}
+
+/// Stage of a boot that is slow or has failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum BootStage {
+    /// The `setup` script is running.
+    Setup,
+    /// The `setup` script succeeded.
+    SetupDone,
+    /// The boot failed with this error, and is repeated.
+    Failed(String),
 }
 
 /// Report of a machine about its stateful service.

@@ -87,13 +87,15 @@ pages! {
     "KIT7062": "the autoscaling hook failed",
     "KIT7063": "host does not answer, and Kit restarts it",
     "KIT7064": "host does not answer, and Kit cannot restart it",
-    "KIT7065": "the boot of a host failed",
+    "KIT7065": "the boot of a machine failed",
     "KIT7066": "the cluster state is full",
     "KIT7067": "a removed machine keeps running until the new ones are Ready",
     "KIT7071": "the cluster cannot recover by itself",
     "KIT7072": "a worker was promoted by hand",
     "KIT7073": "a node belongs to no member",
     "KIT7074": "a machine has the wrong IP address",
+    "KIT7081": "the setup script is running",
+    "KIT7082": "a setup script or a package manager is running on a host",
 }
 
 #[cfg(test)]

@@ -53,6 +53,9 @@ pub struct Inventory {
     /// Problems of hosts that Kit did not create, by machine.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub problems: BTreeMap<MachineId, HostProblem>,
+    /// Work on hosts that Kit must not interrupt, by machine.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub busy: BTreeMap<MachineId, HostWork>,
     /// Details by provider ID, for `kitc status`. No decision depends on them.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub details: BTreeMap<String, Details>,
@@ -75,6 +78,26 @@ pub enum HostProblem {
     BootFailed(String),
     /// Docker does not answer.
     DockerDown,
+}
+
+/// Work on a host that Kit does not interrupt. A host is not replaced, so a half-installed package would stay.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HostWork {
+    /// Its `setup` script runs.
+    Setup,
+    /// A package manager holds the lock of its database.
+    PackageManager,
+}
+
+impl std::fmt::Display for HostWork {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let work = match self {
+            Self::Setup => "the setup script",
+            Self::PackageManager => "a package manager",
+        };
+        write!(f, "{work} is running on the host; Kit waits until it ends")
+    }
 }
 
 /// Details of a machine or volume, as far as the provider reports them.

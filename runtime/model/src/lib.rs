@@ -28,7 +28,8 @@ pub use ipnet::IpNet;
 pub use action::{Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome};
 pub use autoscale::{Autoscale, HOOK_TIMEOUT_MS, Hook, HookRun, Scaling};
 pub use boot::{
-    BootDisk, BootDocument, BootReport, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders, ServiceReport,
+    BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders,
+    ServiceReport,
 };
 pub use clock::Now;
 pub use cluster_state::{
@@ -43,8 +44,8 @@ pub use identity::{
     Token, VolumeId,
 };
 pub use inventory::{
-    Attachment, ClusterClaim, Details, HostProblem, Inventory, LiveResource, LoadBalancer, Machine, MachineState,
-    OwnershipTags, Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
+    Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource, LoadBalancer, Machine,
+    MachineState, OwnershipTags, Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
 };
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::action::Action;
 use crate::cluster_state::ClusterState;
 use crate::identity::{Address, MachineId, NodeId, VolumeId};
+use crate::inventory::HostWork;
 
 /// Plan of the next requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -303,6 +304,13 @@ pub enum Condition {
         actual: IpAddr,
         wanted: IpAddr,
     },
+    /// A new machine runs its `setup` script. The attempt fails if its node has not joined in `left_ms`.
+    SetupRunning {
+        left_ms: u64,
+    },
+    HostBusy {
+        work: HostWork,
+    },
     #[serde(rename = "not-missed-yet")]
     NodeStillReady {
         node: NodeId,
@@ -440,6 +448,8 @@ impl Condition {
             Self::PromotedByHand { .. } => "KIT7072",
             Self::UnmanagedNode { .. } => "KIT7073",
             Self::WrongIp { .. } => "KIT7074",
+            Self::SetupRunning { .. } => "KIT7081",
+            Self::HostBusy { .. } => "KIT7082",
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
@@ -565,6 +575,10 @@ impl fmt::Display for Condition {
             Self::WrongIp { actual, wanted } => {
                 write!(f, "its machine has the IP address {actual}, but the file gives it {wanted}")
             }
+            Self::SetupRunning { left_ms } => {
+                write!(f, "the setup script is running; {} of the group's `start_timeout` left", after(left_ms))
+            }
+            Self::HostBusy { work } => write!(f, "{work}"),
             Self::LeavingService { by: None } => {
                 write!(f, "leaves the service once all members that stay are healthy")
             }

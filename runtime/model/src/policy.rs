@@ -1,5 +1,7 @@
 //! Times and limits of the runtime.
 
+use crate::spec::{GroupSpec, START_TIMEOUT_MS};
+
 /// Times and limits of planning. Scenarios and simulated clouds may shorten them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Policy {
@@ -27,13 +29,13 @@ pub struct Policy {
     pub stable_ms: u64,
     /// Time after which the failures of a healthy member are reset.
     pub reset_failures_ms: u64,
-    /// Time for a new machine to start and join.
+    /// Time for a new machine to start and join, in a group without `start_timeout`.
     pub join_ms: u64,
     /// Time for a node to return after a reboot.
     pub reboot_ms: u64,
     /// Time for a host to answer after a restart. The self-test of a server takes minutes.
     pub host_boot_ms: u64,
-    /// Lifetime of a join ticket.
+    /// Shortest lifetime of a join ticket; see [`crate::Spec::ticket_lifetime_ms`].
     pub ticket_ms: u64,
     /// Number of failures in a row after which replacements of a member are paused.
     pub max_failures: u32,
@@ -55,6 +57,14 @@ pub struct Policy {
     pub backoff_max_ms: u64,
 }
 
+impl Policy {
+    /// Returns the time for a new machine of `group` to start and join.
+    #[must_use]
+    pub fn start_timeout_ms(&self, group: &GroupSpec) -> u64 {
+        group.start_timeout_ms.unwrap_or(self.join_ms)
+    }
+}
+
 impl Default for Policy {
     fn default() -> Self {
         Self {
@@ -70,7 +80,7 @@ impl Default for Policy {
             after_election_ms: 60_000,
             stable_ms: 30_000,
             reset_failures_ms: 600_000,
-            join_ms: 300_000,
+            join_ms: START_TIMEOUT_MS,
             reboot_ms: 180_000,
             host_boot_ms: 600_000,
             ticket_ms: 900_000,

@@ -112,6 +112,8 @@ pub struct GroupSpec {
     pub drain_ms: u64,
     /// Time that a node may be down before it is repaired.
     pub grace_ms: u64,
+    /// Time that a machine may need to start and join. `None` for the default, [`crate::Policy::join_ms`].
+    pub start_timeout_ms: Option<u64>,
     /// Node labels.
     pub labels: BTreeMap<String, String>,
     /// True if its nodes run tasks.
@@ -239,6 +241,8 @@ impl std::error::Error for SpecError {}
 
 /// Default time for the tasks of a drained node to move. It exceeds the usual stop grace period of services.
 const DRAIN_MS: u64 = 300_000;
+/// Default time that a machine may need to start and join.
+pub(crate) const START_TIMEOUT_MS: u64 = 300_000;
 /// Default time before a manager that is down is repaired: until then, the quorum has one voter less.
 const MANAGER_GRACE_MS: u64 = 60_000;
 /// Default time before a worker that is down is repaired. Its tasks run elsewhere.
@@ -259,6 +263,12 @@ impl Amount {
 }
 
 impl GroupSpec {
+    /// Returns `wait_ms`, or the group's `start_timeout` if it has a longer one.
+    #[must_use]
+    pub fn at_least_start_timeout(&self, wait_ms: u64) -> u64 {
+        wait_ms.max(self.start_timeout_ms.unwrap_or(0))
+    }
+
     /// Returns the addresses of all members or slots.
     pub fn addresses(&self) -> impl Iterator<Item = Address> + '_ {
         let slots = 1..=if self.members.is_empty() { self.count } else { 0 };
@@ -319,6 +329,26 @@ impl Spec {
     #[must_use]
     pub fn manager_group(&self) -> Option<&GroupSpec> {
         self.leader.as_ref().and_then(|name| self.groups.get(name))
+    }
+
+    /// Returns the limit of a wait for several starts of machines. `default_ms` is enough with the default `start_timeout`, and grows in
+    /// proportion to the longest one.
+    #[must_use]
+    pub fn time_for_starts_ms(&self, default_ms: u64) -> u64 {
+        let longest_ms =
+            self.groups.values().filter_map(|group| group.start_timeout_ms).fold(START_TIMEOUT_MS, u64::max);
+        default_ms.saturating_mul(longest_ms) / START_TIMEOUT_MS
+    }
+
+    /// Returns the lifetime of join tickets. It begins with the operation, so it includes the drain of the former machine. `default_ms` is
+    /// enough with the default `start_timeout` and `drain`, and grows by what a group needs beyond them.
+    #[must_use]
+    pub fn ticket_lifetime_ms(&self, default_ms: u64) -> u64 {
+        let extra_ms = |group: &GroupSpec| {
+            let start_ms = group.start_timeout_ms.unwrap_or(0).saturating_sub(START_TIMEOUT_MS);
+            start_ms.saturating_add(group.drain_ms.saturating_sub(DRAIN_MS))
+        };
+        default_ms.saturating_add(self.groups.values().map(extra_ms).max().unwrap_or(0))
     }
 
     /// Returns the fixed IP addresses of the managers, in the order of the file.
@@ -526,6 +556,7 @@ fn group_of(
             .and_then(|text| parse_duration_ms(text).map_err(|wrong| error(format!("{name}: {wrong}")))),
     };
     let default_grace = if role == Role::Manager { MANAGER_GRACE_MS } else { WORKER_GRACE_MS };
+    let start_timeout = fields.get("start_timeout").filter(|value| **value != Value::Null);
     let mut addresses = Vec::with_capacity(group.members().len());
     // Members without own fields share one configuration.
     let shared = Arc::new(group.machine.clone());
@@ -597,6 +628,7 @@ fn group_of(
         max_unavailable,
         drain_ms: duration(update.and_then(|update| update.get("drain")), "drain", DRAIN_MS)?,
         grace_ms: duration(fields.get("grace"), "grace", default_grace)?,
+        start_timeout_ms: start_timeout.map(|value| duration(Some(value), "start_timeout", 0)).transpose()?,
         labels,
         tasks: fields.get("tasks").and_then(Value::as_bool).unwrap_or(true),
         service,

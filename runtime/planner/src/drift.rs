@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, ClusterState, Condition, HostProblem, Inventory, Machine, MachineState, Node, NodeState, Reachability,
-    Role, ServiceReport, Spec, SwarmView, Volume,
+    Address, ClusterState, Condition, HostProblem, HostWork, Inventory, Machine, MachineState, Node, NodeState,
+    Reachability, Role, ServiceReport, Spec, SwarmView, Volume,
 };
 
 use crate::plan::has_labels_of;
@@ -106,11 +106,21 @@ pub fn drift(
 /// Describes the problem of a member's host, if it has one.
 #[must_use]
 pub fn host_problem(inventory: &Inventory, address: &Address) -> Option<String> {
-    Some(match inventory.problem_of(address)? {
+    let problem = inventory.problem_of(address);
+    if !matches!(problem, Some(HostProblem::BootFailed(_))) && runs_setup(inventory, address) {
+        return Some(HostWork::Setup.to_string());
+    }
+    Some(match problem? {
         HostProblem::Unreachable { why, .. } => format!("host does not answer ({why})"),
         HostProblem::DockerDown => "Docker does not answer".to_owned(),
         HostProblem::BootFailed(why) => Condition::BootFailed { why: why.clone() }.to_string(),
     })
+}
+
+fn runs_setup(inventory: &Inventory, address: &Address) -> bool {
+    // The first check saves a search in clusters with thousands of machines.
+    !inventory.busy.is_empty()
+        && inventory.machines_of(address).any(|machine| inventory.busy.get(&machine.id) == Some(&HostWork::Setup))
 }
 
 /// Machines, volumes and nodes by address. Terminated machines are left out.

@@ -111,7 +111,7 @@ impl fmt::Display for JoinDenied {
             Self::Stopped => "the cluster is paused or being destroyed",
             Self::NotRunning => "it does not run",
             Self::NotIntended => "no operation expects this machine",
-            Self::TooLate => "it was created too long ago",
+            Self::TooLate => "it was created too long ago for the `start_timeout` of its group",
             Self::Listed => "its node is already in the Swarm",
             Self::Formed => "its volume has held the state of a node",
             Self::NoVolume => "it does not hold its volume",

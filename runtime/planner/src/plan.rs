@@ -24,6 +24,7 @@ mod member;
 mod reboot;
 mod removal;
 mod service;
+mod start;
 mod state_update;
 
 use std::cell::OnceCell;

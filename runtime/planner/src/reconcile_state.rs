@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use kit_model::{
-    Action, Address, Availability, BootReport, Call, ClusterState, ContentHash, ErrorClass, Generation, Inventory,
-    Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView, Token,
+    Action, Address, Availability, BootReport, Call, ClusterState, ContentHash, ErrorClass, Generation, HostWork,
+    Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
+    Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -275,8 +276,11 @@ impl ReconcileState {
         }
         let is_new = node == NodeHealth::Missing || seen.state.intent(address).is_some();
         if is_new && (is_running || machine.state == MachineState::Pending) {
+            // Kit does not interrupt the `setup` of a host, so the time counts from its end. A script that has failed gets no new time.
+            let is_in_setup = seen.inventory.busy.get(&machine.id) == Some(&HostWork::Setup)
+                && !seen.inventory.problems.contains_key(&machine.id);
             let since = match before.joining.get(address) {
-                Some((id, since)) if *id == machine.id => *since,
+                Some((id, since)) if *id == machine.id && !is_in_setup => *since,
                 _ => now.boot_ms,
             };
             self.joining.insert(address.clone(), (machine.id.clone(), since));

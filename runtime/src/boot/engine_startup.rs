@@ -185,7 +185,7 @@ mod tests {
     use super::super::{BootPaths, StateVolume, Steps};
     use super::*;
     use crate::event_log::{EventRecord, EventSink};
-    use crate::services::{Service, Services};
+    use crate::services::{Service, Services, Storage};
 
     struct NoEvents;
 
@@ -225,7 +225,7 @@ mod tests {
             Ok(false)
         }
 
-        async fn install_boot_service(&self, _: &Service, _: bool) -> Result<Option<bool>, String> {
+        async fn install_boot_service(&self, _: &Service, _: Storage) -> Result<Option<bool>, String> {
             Ok(None)
         }
 
@@ -262,6 +262,7 @@ mod tests {
             document: document(),
             paths,
             force_new_cluster: false,
+            has_reported: false,
         }
     }
 

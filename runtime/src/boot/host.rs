@@ -1,20 +1,24 @@
 //! Files and services of Kit on a host that it did not create. A cloud's user data does the same for other machines.
 
 use std::fs;
+use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use kit_graph::Value;
-use kit_model::{BootDocument, HostProblem, NodeId};
+use kit_model::{BootDocument, HostProblem, HostWork, NodeId};
 use kit_planner::{FoundRecord, FoundSwarm, VolumeRecord};
 use kit_swarm::{Engine, node_on_disk, run_command};
+use rustix::process::{FlockType, fcntl_getlk};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
 use super::state_volume::{RECORD, StateVolume};
 use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, secrets, setup};
 use crate::event_log::{EVENTS, EventRecord};
+use crate::file_lock::FileLock;
 use crate::machine::REVISION;
+use crate::services::Storage;
 use crate::{atomic_file, services};
 
 /// File with the member of a host, in the directory of the boot document. Machines that Kit created have none.
@@ -25,6 +29,10 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Timeout for Docker to answer a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Files that apt, dpkg and rpm lock with `fcntl` while they change packages. Dnf, yum and zypper use the lock of rpm.
+const PACKAGE_LOCKS: [&str; 4] =
+    ["/var/lib/dpkg/lock-frontend", "/var/lib/dpkg/lock", "/var/lib/rpm/.rpm.lock", "/usr/lib/sysimage/rpm/.rpm.lock"];
 
 /// Kit's installation on this host.
 pub(crate) struct Installation<'a> {
@@ -134,7 +142,9 @@ impl Installation<'_> {
 
     /// Starts the boot, now and whenever the host starts.
     pub(crate) async fn start(&self) -> Result<(), String> {
-        services::of_this_machine(&self.paths.units).install_boot_service(&boot_service(self.paths), false).await?;
+        services::of_this_machine(&self.paths.units)
+            .install_boot_service(&boot_service(self.paths), Storage::Host)
+            .await?;
         run_command(&["systemctl", "restart", "--no-block", BOOT]).await.map(drop)
     }
 
@@ -153,6 +163,24 @@ impl Installation<'_> {
         }
         let answers = timeout(PING_TIMEOUT, Engine::at(&self.paths.socket).answers()).await;
         (answers != Ok(true)).then_some(HostProblem::DockerDown)
+    }
+
+    /// Takes the lock that keeps the `setup` script from starting. Returns none while the script runs.
+    pub(crate) fn lock_setup(&self) -> io::Result<Option<FileLock>> {
+        FileLock::try_take(&self.file(setup::LOCK))
+    }
+
+    /// Returns the work on this host that Kit must not interrupt.
+    pub(crate) fn work(&self) -> Option<HostWork> {
+        let is_locked = |path: &&str| {
+            let lock = fs::File::open(path).and_then(|file| Ok(fcntl_getlk(file, &FlockType::WriteLock.into())?));
+            matches!(lock, Ok(Some(_)))
+        };
+        if matches!(self.lock_setup(), Ok(None)) {
+            Some(HostWork::Setup)
+        } else {
+            PACKAGE_LOCKS.iter().any(is_locked).then_some(HostWork::PackageManager)
+        }
     }
 
     /// Stops the boot and the controller for all time. Docker keeps running.

@@ -21,7 +21,7 @@ use std::path::PathBuf;
 use std::pin::pin;
 use std::time::Duration;
 
-use kit_model::{BootDocument, BootReport, NodeId, Spec};
+use kit_model::{BootDocument, BootReport, BootStage, NodeId, ServiceReport, Spec};
 use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
 use kit_swarm::{Engine, EngineError, SwarmMembership};
 use tokio::time::{Instant, sleep, timeout};
@@ -32,7 +32,7 @@ use crate::event_log::EventSink;
 use crate::file_lock::FileLock;
 use crate::machine::{ThisMachine, boot_document_at};
 use crate::mounts::is_mounted;
-use crate::services::{self, Service, Services};
+use crate::services::{self, Service, Services, Storage};
 use disk::Disk;
 pub(crate) use host::{HOST_RECORD, Installation};
 use host_keys::HostKeys;
@@ -55,7 +55,7 @@ const PART_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a known node to rejoin the Swarm. Without a leader it may take hours, and Docker continues to try after the boot has ended.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Timeout for a new machine to join. Its join ticket expires then.
+/// Timeout for a new machine to join. The boot then fails, and is repeated.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// Interval for reporting to the managers that Docker fails to join the Swarm.
@@ -160,13 +160,20 @@ pub async fn boot_machine(
         document,
         paths,
         force_new_cluster,
+        has_reported: false,
     };
     let Some(booted) = until_interrupted(machine.boot_alone(), interrupted, disk::wait_for_mkfs()).await else {
         return Ok(None);
     };
     match &booted {
         Ok(booted) => machine.steps.end(booted.changed),
-        Err(error) => machine.steps.failed(error),
+        Err(error) => {
+            machine.steps.failed(error);
+            // The report of a stateful service, or one about the Swarm state, says more, and must not be replaced.
+            if !machine.has_reported && machine.document.data.is_none() {
+                machine.report_stage(BootStage::Failed(error.message.clone())).await;
+            }
+        }
     }
     booted.map(Some)
 }
@@ -208,6 +215,8 @@ struct Machine<'a> {
     services: Box<dyn Services>,
     steps: Steps<'a>,
     force_new_cluster: bool,
+    /// True once this boot has told the managers why Docker does not run.
+    has_reported: bool,
 }
 
 impl Machine<'_> {
@@ -325,13 +334,15 @@ impl Machine<'_> {
 
     /// Installs the boot service. This is the first step, so that a failed boot is repeated.
     async fn install_boot_service(&mut self) -> Result<(), OperatorError> {
-        // Docker on a host has no volume to wait for.
-        let guards_engine = self.document.data.is_none() && !self.is_host();
-        let kept =
-            self.services.install_boot_service(&boot_service(self.paths), guards_engine).await.map_err(|why| {
-                let why = format!("cannot install {BOOT}.service: {why}");
-                OperatorError::new(codes::ENGINE_NOT_STARTED, why)
-            })?;
+        let storage = match self.document.data {
+            _ if self.is_host() => Storage::Host,
+            Some(_) => Storage::Service,
+            None => Storage::Docker,
+        };
+        let kept = self.services.install_boot_service(&boot_service(self.paths), storage).await.map_err(|why| {
+            let why = format!("cannot install {BOOT}.service: {why}");
+            OperatorError::new(codes::ENGINE_NOT_STARTED, why)
+        })?;
         let what = format!("{BOOT}.service boots this machine");
         match kept {
             Some(true) => self.steps.did("boot-units", what),
@@ -347,7 +358,7 @@ impl Machine<'_> {
         runs: &mut bool,
     ) -> Result<(BootReport, Option<VolumeRecord>, SwarmEntry), OperatorError> {
         let mut found = self.state_volume.observe()?;
-        if let Some(disk) = &self.document.disk {
+        if let Some(disk) = &self.document.disk.clone() {
             let result =
                 Disk::of(&self.document, &self.paths.document, disk, &self.paths.state).mount(found.mounted).await;
             let mounted = match result {
@@ -403,7 +414,8 @@ impl Machine<'_> {
     }
 
     /// Reports to the managers why Docker is not started. A machine without a join ticket cannot prove its identity, and reports nothing.
-    async fn send_report(&self, found: BootReport) {
+    async fn send_report(&mut self, found: BootReport) {
+        self.has_reported = true;
         let join_attempts = JoinAttempts::of(&self.document, &self.paths.document);
         let last_message = match &join_attempts {
             Ok(Some(join_attempts)) => {
@@ -417,6 +429,25 @@ impl Machine<'_> {
             self.steps
                 .warn("boot-told", "cannot report this to a manager; only the log of this machine shows it".to_owned());
         }
+    }
+
+    /// Tells the managers the stage of this boot, for `kitc status`. They ask a host over SSH instead. An error does not matter to the boot.
+    async fn report_stage(&self, stage: BootStage) {
+        if self.is_host() {
+            return;
+        }
+        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else { return };
+        let generation = self.document.generation;
+        let report = match stage {
+            BootStage::Setup if self.document.data.is_some() => {
+                let failure = Some("the setup script is running".to_owned());
+                BootReport::Service(ServiceReport { generation, failure, removed: None })
+            }
+            // The service reports its health next.
+            _ if self.document.data.is_some() => return,
+            stage => BootReport::Stage(generation, stage),
+        };
+        let _ = timeout(REPORT_TIMEOUT, managers.send_report(&report)).await;
     }
 
     fn refused(&self, refusal: &BootRefusal) -> OperatorError {

@@ -1,18 +1,23 @@
 //! The `setup` script of a machine. It runs once as root, before Docker starts and the machine joins the Swarm.
 
+use std::convert::Infallible;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
 use std::os::fd::AsFd as _;
 use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::Duration;
 
 use kit_graph::{MAX_SCRIPT_BYTES, Script, SecretText, Secrets, Value};
+use kit_model::BootStage;
 use tokio::process::Command;
+use tokio::time::{Instant, sleep};
 
 use super::Machine;
 use super::engine_config::EngineConfig;
 use crate::error::OperatorError;
+use crate::file_lock::FileLock;
 use crate::{atomic_file, codes};
 
 /// The script as the provider resolved it, in the directory of the boot document.
@@ -23,6 +28,18 @@ const RENDERED: &str = "setup";
 
 /// Exists once the script succeeded.
 pub(super) const DONE: &str = "setup.done";
+
+/// Locked while the script runs, and while Kit stops a host.
+pub(super) const LOCK: &str = "setup.lock";
+
+/// Timeout for that lock. Docker has 90 s to stop.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Time after which a running script is reported to the managers. Most scripts end before.
+const FIRST_REPORT_AFTER: Duration = Duration::from_secs(10);
+
+/// Interval of further reports. That of a stateful service is valid for 30 s.
+const REPORT_EVERY: Duration = Duration::from_secs(20);
 
 /// The values of its secret variables, while it runs.
 const SECRETS: &str = "setup-secrets";
@@ -50,8 +67,18 @@ impl Machine<'_> {
             self.services.let_engine_start().map_err(|why| failed(&why))?;
         }
         self.steps.is("boot-setup", "running the setup script".to_owned());
-        run(&script, &secrets, variables, document, &self.paths.run).await?;
+        let lock = FileLock::take(&document.with_file_name(LOCK), LOCK_TIMEOUT).await;
+        let lock = lock.map_err(|error| failed(&error.to_string()))?;
+        let begun = Instant::now();
+        tokio::select! {
+            result = run(&script, &secrets, variables, document, &self.paths.run) => result?,
+            never = self.report_setup() => match never {},
+        }
         atomic_file::replace(&document.with_file_name(DONE), b"").map_err(|error| failed(&error.to_string()))?;
+        drop(lock);
+        if begun.elapsed() >= FIRST_REPORT_AFTER {
+            self.report_stage(BootStage::SetupDone).await;
+        }
         self.steps.did("boot-setup", "the setup script succeeded".to_owned());
         if !has_engine {
             return Ok(true);
@@ -62,6 +89,15 @@ impl Machine<'_> {
             stopped?;
         }
         Ok(true)
+    }
+
+    /// Tells the managers again and again that the script is running.
+    async fn report_setup(&self) -> Infallible {
+        sleep(FIRST_REPORT_AFTER).await;
+        loop {
+            self.report_stage(BootStage::Setup).await;
+            sleep(REPORT_EVERY).await;
+        }
     }
 }
 

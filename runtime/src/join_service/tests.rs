@@ -279,9 +279,12 @@ impl TestService {
     /// Starts the service. The machines of m2 and of one worker were created in generation 4, at 1000 ms. The time is
     /// 2000 ms.
     async fn begin() -> Self {
+        Self::with_graph(graph()).await
+    }
+
+    async fn with_graph(graph: Graph) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let store = FileStore::open(directory.path().join("store")).unwrap();
-        let graph = graph();
         let revision = RevisionId::new(graph.hash.as_str());
         store.put_revision(&revision, &graph.to_canonical_bytes()).await.unwrap();
         let mut cluster_state = ClusterState::first(UID.into(), revision.clone());
@@ -676,4 +679,26 @@ async fn rebalance_report_needs_the_listed_address() {
         assert_eq!(service.refused(from, &report(generation)).await, ("other-address".to_owned(), false));
     }
     assert_eq!(service.ask(7, &report(4)).await, Answer::Stored);
+}
+
+#[tokio::test]
+async fn counted_machine_reports_its_setup_from_the_listed_address() {
+    let service = TestService::begin().await;
+    let setup = BootReport::Stage(Generation(4), kit_model::BootStage::Setup);
+    let report = request("workers.1", ("workers.1", 4), 1).reporting(setup.clone());
+    assert_eq!(service.refused(8, &report).await, ("other-address".to_owned(), false));
+    assert_eq!(service.ask(7, &report).await, Answer::Stored);
+    assert_eq!(service.findings.all(), [("workers.1".into(), setup)]);
+}
+
+#[tokio::test]
+async fn ticket_lasts_ten_minutes_longer_than_the_start_timeout() {
+    let mut graph = graph();
+    graph.groups[0].role.properties.insert("start_timeout".to_owned(), "20min".into());
+    let service = TestService::with_graph(graph.sealed()).await;
+    let expiry_ms = 1000 + 30 * 60 * 1000;
+    service.world.wall_ms.store(expiry_ms + 1, Ordering::SeqCst);
+    assert_eq!(service.refused(102, &request("managers.m2", M2, 1)).await.0, "too-late");
+    service.world.wall_ms.store(expiry_ms, Ordering::SeqCst);
+    assert!(matches!(service.ask(102, &request("managers.m2", M2, 1)).await, Answer::Granted(_)));
 }

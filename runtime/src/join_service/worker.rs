@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use kit_graph::{Graph, Secrets};
 use kit_model::{
-    Address, BootReport, ClusterState, CommitResult, Generation, Inventory, Leadership, Level, NodeRole, Policy,
-    RevisionId, ServiceOrders, ServiceReport, Spec, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
+    Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership, Level, NodeRole,
+    Policy, RevisionId, ServiceOrders, ServiceReport, Spec, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
 };
 use kit_planner::{
     JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
@@ -171,6 +171,11 @@ impl JoinWorker {
         }
     }
 
+    /// Returns the policy with the lifetime of tickets that the committed revision needs.
+    fn ticket_policy(&self) -> Policy {
+        Policy { ticket_ms: self.spec.ticket_lifetime_ms(self.policy.ticket_ms), ..self.policy.clone() }
+    }
+
     /// Returns the key of the join tickets.
     async fn key(&mut self) -> Result<TicketKey, String> {
         Ok(match &self.key {
@@ -210,10 +215,17 @@ impl JoinWorker {
             BootReport::Service(ServiceReport { failure: Some(why), .. }) => format!("service is not healthy: {why}"),
             BootReport::Service(_) => "service is healthy".to_owned(),
             BootReport::Rebalance(_) => "the provider recommends replacing this spot instance".to_owned(),
+            BootReport::Stage(_, BootStage::Setup) => "the setup script is running".to_owned(),
+            BootReport::Stage(_, BootStage::SetupDone) => "the setup script succeeded".to_owned(),
+            BootReport::Stage(_, BootStage::Failed(why)) => format!("boot failed, and is repeated: {why}"),
         };
         let is_service = matches!(found, BootReport::Service(_));
+        let (level, kind) = match found {
+            BootReport::Service(_) => (Level::Info, "service"),
+            BootReport::Stage(_, BootStage::Setup | BootStage::SetupDone) => (Level::Info, "boot-setup"),
+            _ => (Level::Warn, "boot-finding"),
+        };
         if self.boot_reports.record(&join_request.address, join_request.generation, found) {
-            let (level, kind) = if is_service { (Level::Info, "service") } else { (Level::Warn, "boot-finding") };
             self.reporter.emit(level, kind, Some(&join_request.address), what);
         }
         if is_service { self.service_orders(&join_request.address, context).await } else { Ok(Answer::Stored) }
@@ -276,9 +288,13 @@ impl JoinWorker {
             let members = cluster_state.services.get(join_request.address.group())?;
             Some(members.get(join_request.address.within_group()?)?.ip)
         };
-        // A spot instance has no fixed address: the provider's listing has it.
-        let is_spot = queued.request.found == Some(BootReport::Rebalance(join_request.generation));
-        if !is_spot && member.or_else(leaving) != Some(queued.from) {
+        // Machines without a fixed address send these reports too. The provider's listing has their address.
+        let needs_listing = match queued.request.found {
+            Some(BootReport::Rebalance(generation)) => generation == join_request.generation,
+            Some(BootReport::Stage(generation, _)) => generation == join_request.generation && member.is_none(),
+            _ => false,
+        };
+        if !needs_listing && member.or_else(leaving) != Some(queued.from) {
             return Ok(Some(TicketRejected::OtherAddress));
         }
         if let Some(BootReport::Service(report)) = &queued.request.found {
@@ -288,7 +304,7 @@ impl JoinWorker {
             return Ok((!is_own || !has_service).then_some(TicketRejected::Denied(JoinDenied::NotIntended)));
         }
         // The ticket of a replaced machine is still valid, and the machine may boot once more.
-        if !is_spot
+        if !needs_listing
             && cluster_state
                 .intent(&join_request.address)
                 .is_some_and(|intent| intent.generation == join_request.generation)
@@ -300,7 +316,8 @@ impl JoinWorker {
         }
         let Some(seen) = &context.seen else { return Err("cannot list the machines".to_owned()) };
         let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
-        if is_spot && !inventory.machines_of(&join_request.address).any(|machine| machine.ip == Some(queued.from)) {
+        if needs_listing && !inventory.machines_of(&join_request.address).any(|machine| machine.ip == Some(queued.from))
+        {
             return Ok(Some(TicketRejected::OtherAddress));
         }
         Ok(match (is_listed(inventory, &join_request.address, join_request.generation), inventory.complete) {
@@ -347,12 +364,13 @@ impl JoinWorker {
         if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
             self.spec = spec;
         }
+        let policy = self.ticket_policy();
         let mut after = cluster_state.clone();
         let mut found = Vec::with_capacity(requests.len());
         let mut seen: Option<(Inventory, SwarmView)> = None;
         for one in requests {
             let now = self.context.clock.now();
-            let intent = match precheck(&after, one, &self.policy, now) {
+            let intent = match precheck(&after, one, &policy, now) {
                 Ok(()) => after.intent(&one.address).map(|intent| intent.revision.clone()),
                 Err(why) => {
                     found.push(RequestResult::Refused(why));
@@ -377,7 +395,7 @@ impl JoinWorker {
                     (inventory, nodes)
                 }
             };
-            match redeem(&after, &spec, inventory, nodes, one, &self.policy, now) {
+            match redeem(&after, &spec, inventory, nodes, one, &policy, now) {
                 Ok(redeemed) => {
                     if let Some(journal) = redeemed.journal {
                         after = *journal;
@@ -464,7 +482,7 @@ impl JoinWorker {
             return Ok(());
         }
         let (_, nodes) = self.observe(&cluster_state).await?;
-        let roles = tokens_to_rotate(&cluster_state, &nodes, &self.policy, self.context.clock.now());
+        let roles = tokens_to_rotate(&cluster_state, &nodes, &self.ticket_policy(), self.context.clock.now());
         if roles.is_empty() {
             return Ok(());
         }
@@ -552,7 +570,10 @@ fn presentable(found: BootReport) -> BootReport {
         BootReport::Service(report) => {
             BootReport::Service(ServiceReport { failure: report.failure.map(plain), ..report })
         }
-        BootReport::CanRejoin | BootReport::NewNode(_) | BootReport::Rebalance(_) => found,
+        BootReport::Stage(generation, BootStage::Failed(why)) => {
+            BootReport::Stage(generation, BootStage::Failed(plain(why)))
+        }
+        BootReport::CanRejoin | BootReport::NewNode(_) | BootReport::Rebalance(_) | BootReport::Stage(..) => found,
     }
 }
 

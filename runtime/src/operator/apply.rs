@@ -20,7 +20,6 @@ use tokio::time::{Instant, sleep, timeout};
 use super::author::author;
 use super::change::Changed;
 use super::follow::targets_of;
-use super::hosts::boot_failure;
 use super::{Operator, Progress, Reached};
 use crate::codes;
 use crate::controller::spec_of;
@@ -162,7 +161,12 @@ impl Operator {
 /// Returns the first condition of a plan without steps.
 fn first_condition(plan: &Plan, inventory: &Inventory) -> Option<String> {
     plan.blocked.first().map(|blocked| match &blocked.address {
-        Some(address) => format!("{address}: {}", boot_failure(inventory, address).as_ref().unwrap_or(&blocked.reason)),
+        Some(address) => {
+            format!(
+                "{address}: {}",
+                kit_planner::host_problem(inventory, address).unwrap_or_else(|| blocked.reason.to_string())
+            )
+        }
         None => blocked.reason.to_string(),
     })
 }

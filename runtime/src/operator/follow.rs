@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, ClusterState, Spec, Versioned};
+use kit_model::{Address, ClusterState, Condition, Spec, Versioned};
 use kit_planner::{Drift, DriftKind, drift};
 use tokio::time::{Instant, sleep};
 
@@ -160,7 +160,17 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
         error.map_or("the first manager has not initialized the Swarm yet".to_owned(), OperatorError::in_one_line)
     })?;
     let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
-    Ok(drift(spec, inventory, Some(swarm), Some(&cluster_state.value)))
+    let mut found = drift(spec, inventory, Some(swarm), Some(&cluster_state.value));
+    // Machines report their boot only to the leader.
+    let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
+    for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
+        if matches!(blocked.reason, Condition::BootFailed { .. })
+            && let Some(drift) = found.iter_mut().find(|drift| drift.address == blocked.address)
+        {
+            drift.why = blocked.reason.to_string();
+        }
+    }
+    Ok(found)
 }
 
 /// Returns the number of resources, members and slots.

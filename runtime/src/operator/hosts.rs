@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kit_model::{Action, Address, ClusterUid, Condition, HostProblem, Inventory, Outcome, ProviderError, Spec, Step};
+use kit_model::{Action, Address, ClusterUid, HostProblem, Inventory, Outcome, ProviderError, Spec, Step};
 use kit_planner::{Resume, RetryTracker, host_problem, majority};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -16,14 +16,6 @@ use crate::{codes, has_hosts};
 
 /// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20 s.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// Returns the failed boot of a member's host as a condition.
-pub(super) fn boot_failure(inventory: &Inventory, address: &Address) -> Option<Condition> {
-    match inventory.problem_of(address)? {
-        HostProblem::BootFailed(why) => Some(Condition::BootFailed { why: why.clone() }),
-        HostProblem::Unreachable { .. } | HostProblem::DockerDown => None,
-    }
-}
 
 fn refused(error: ProviderError) -> OperatorError {
     OperatorError::new(codes::HOST_REFUSED, error.message)
@@ -92,7 +84,9 @@ impl Operator {
         }
         if left.len() >= needed || recovery.force_new_cluster.is_none() {
             let restarted = self.restart_hosts(uid, managers, inventory, progress).await;
-            let deadline = Instant::now() + Duration::from_millis(self.backend.policy().host_boot_ms);
+            let boot_ms = self.backend.policy().host_boot_ms;
+            let boot_ms = spec.manager_group().map_or(boot_ms, |group| group.at_least_start_timeout(boot_ms));
+            let deadline = Instant::now() + Duration::from_millis(boot_ms);
             while left.len() < needed && left.len() + restarted >= needed && Instant::now() < deadline {
                 progress.waits_for(&format!("the hosts of {needed} managers to answer; {} do", left.len()));
                 sleep(self.backend.poll_interval()).await;

@@ -15,8 +15,8 @@ use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;
 
-/// Timeout of a recovery: slow machines boot, and elect a leader.
-const TIME_LIMIT: Duration = Duration::from_secs(900);
+/// Timeout of a recovery: slow machines boot, and elect a leader. It grows with `start_timeout`.
+const TIME_LIMIT_MS: u64 = 900_000;
 
 /// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
@@ -114,7 +114,8 @@ impl Operator {
     ) -> Result<Recovered, OperatorError> {
         let blind = self.backend.is_provider_api_only() && recovery.tunnel.is_none();
         let mut attempts = RetryTracker::default();
-        let deadline = Instant::now() + TIME_LIMIT;
+        let time_limit = Duration::from_millis(spec.time_for_starts_ms(TIME_LIMIT_MS));
+        let deadline = Instant::now() + time_limit;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
         let mut waits_for;
         let (mut electing, mut running_since) = (ElectionAbility::Unknown(None), None);
@@ -174,7 +175,7 @@ impl Operator {
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,
-                    format!("no manager answers after {} min; waiting for {waits_for}", TIME_LIMIT.as_secs() / 60),
+                    format!("no manager answers after {} min; waiting for {waits_for}", time_limit.as_secs() / 60),
                 ));
             }
             sleep(POLL_INTERVAL).await;

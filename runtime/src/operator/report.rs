@@ -382,12 +382,17 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
                 };
                 Condition::HostUnreachable { why: why.clone(), because: because.to_owned() }
             }
+            None if inventory.busy.get(&machine.id) == Some(&kit_model::HostWork::Setup) => {
+                Condition::HostBusy { work: kit_model::HostWork::Setup }
+            }
             _ => continue,
         };
         // The controller decides if a person is needed.
         let report = ConditionReport::from(&BlockedCondition { address: address.clone(), reason });
         let reported = conditions.entry(address).or_default();
-        let is_about_host = |condition: &ConditionReport| HOST_DOES_NOT_ANSWER.contains(&condition.code);
+        let is_about_host = |condition: &ConditionReport| {
+            HOST_DOES_NOT_ANSWER.contains(&condition.code) || condition.code == report.code
+        };
         if !reported.iter().any(is_about_host) {
             reported.insert(0, ConditionReport { action_required: false, ..report });
         }

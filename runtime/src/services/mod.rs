@@ -44,15 +44,26 @@ pub(crate) struct Service {
     pub(crate) command: Vec<String>,
 }
 
+/// Storage that the boot of a machine prepares.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Storage {
+    /// Docker's data directory. Docker does not start before [`EngineService::start`].
+    Docker,
+    /// The volume of a stateful service.
+    Service,
+    /// None: a host has its own disks.
+    Host,
+}
+
 /// Service manager of a machine.
 #[async_trait]
 pub(crate) trait Services: EngineService {
     /// Runs the service with this command, now and after each boot. Returns false if it does already.
     async fn keep_running(&self, service: &Service) -> Result<bool, String>;
 
-    /// Runs `boot` at each start of the machine. With `guards_engine`, Docker does not start before [`EngineService::start`]. Returns false if this is
-    /// set up already, and none if the machine does not need it.
-    async fn install_boot_service(&self, boot: &Service, guards_engine: bool) -> Result<Option<bool>, String>;
+    /// Runs `boot` at each start of the machine. Returns false if this is set up already,
+    /// and none if the machine does not need it.
+    async fn install_boot_service(&self, boot: &Service, storage: Storage) -> Result<Option<bool>, String>;
 
     /// Allows other programs to start Docker until it is stopped, such as the package that installs it.
     fn let_engine_start(&self) -> Result<(), String> {

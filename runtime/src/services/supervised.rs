@@ -100,7 +100,7 @@ impl Services for Supervised {
         self.send_request(&Request::Keep { service, command }).await
     }
 
-    async fn install_boot_service(&self, _: &Service, _: bool) -> Result<Option<bool>, String> {
+    async fn install_boot_service(&self, _: &Service, _: super::Storage) -> Result<Option<bool>, String> {
         // The supervisor boots the machine itself, and starts Docker only on request.
         Ok(None)
     }

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use kit_swarm::{EngineService, ServiceCommands, run_command};
 use rustix::mount::mount_bind;
 
-use super::{Service, Services};
+use super::{Service, Services, Storage};
 use crate::atomic_file;
 use crate::mounts::is_mounted;
 
@@ -151,12 +151,16 @@ impl Services for Systemctl {
         Ok(true)
     }
 
-    async fn install_boot_service(&self, boot: &Service, guards_engine: bool) -> Result<Option<bool>, String> {
+    async fn install_boot_service(&self, boot: &Service, storage: Storage) -> Result<Option<bool>, String> {
         let unit = format!("{}.service", boot.name);
         let mut changed = self.write(&unit, &unit_of_boot(boot))?;
-        // Udev reads new rules by itself.
-        write_config(&self.rules.join(RULE_FILE), RULE)?;
-        for (engine, needs) in ENGINE_UNITS.into_iter().filter(|_| guards_engine) {
+        // Udev reads new rules by itself. On a host, the rule would kill a `setup` that grows a disk.
+        if storage == Storage::Host {
+            atomic_file::remove(&self.rules.join(RULE_FILE))?;
+        } else {
+            write_config(&self.rules.join(RULE_FILE), RULE)?;
+        }
+        for (engine, needs) in ENGINE_UNITS.into_iter().filter(|_| storage == Storage::Docker) {
             changed |= self.write(&format!("{engine}.d/{ADDED}"), &added_to_engine(needs, &self.may_start))?;
         }
         changed |= self.enable(boot.name, changed).await?;
@@ -280,11 +284,11 @@ mod tests {
             Service { name: "kit-boot", description: "Kit boots", command: vec!["/usr/local/bin/kitc".to_owned()] };
         for state in ["bad-setting", "error", "masked", ""] {
             fs::write(directory.path().join("load-state"), state).unwrap();
-            let why = systemd.install_boot_service(&boot, true).await.unwrap_err();
+            let why = systemd.install_boot_service(&boot, Storage::Docker).await.unwrap_err();
             assert!(why.contains(&format!("did not load it ({state})")), "{why}");
         }
         fs::write(directory.path().join("load-state"), "loaded").unwrap();
-        assert_eq!(systemd.install_boot_service(&boot, true).await, Ok(Some(false)));
+        assert_eq!(systemd.install_boot_service(&boot, Storage::Docker).await, Ok(Some(false)));
         // Systemd before 244 refuses a oneshot service with a restart.
         let unit = fs::read_to_string(directory.path().join("units/kit-boot.service")).unwrap();
         assert!(unit.contains("\nRestart=on-failure\n") && !unit.contains("oneshot"), "{unit}");
@@ -305,16 +309,22 @@ mod tests {
             description: "Kit boots this machine",
             command: ["/usr/local/bin/kitc", "boot", file].map(str::to_owned).to_vec(),
         };
-        assert_eq!(systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), true).await, Ok(Some(true)));
+        assert_eq!(
+            systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker).await,
+            Ok(Some(true))
+        );
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
-        assert_eq!(systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), true).await, Ok(Some(false)));
+        assert_eq!(
+            systemd.install_boot_service(&boot("/var/lib/kit/boot.json"), Storage::Docker).await,
+            Ok(Some(false))
+        );
         assert_eq!(asked(), [SHOW]);
         // The unit file was changed by another version of kitc or by a person.
-        assert_eq!(systemd.install_boot_service(&boot("/other.json"), true).await, Ok(Some(true)));
+        assert_eq!(systemd.install_boot_service(&boot("/other.json"), Storage::Docker).await, Ok(Some(true)));
         assert_eq!(asked(), ["daemon-reload", SHOW]);
         fs::remove_file(directory.path().join("units").join(WANTS).join("kit-boot.service")).unwrap();
         fs::remove_file(directory.path().join("units/docker.socket.d/kit.conf")).unwrap();
-        assert_eq!(systemd.install_boot_service(&boot("/other.json"), true).await, Ok(Some(true)));
+        assert_eq!(systemd.install_boot_service(&boot("/other.json"), Storage::Docker).await, Ok(Some(true)));
         assert_eq!(asked(), ["enable kit-boot", SHOW]);
         let may_start = directory.path().join("run/engine-may-start");
         for (unit, needs) in ENGINE_UNITS {

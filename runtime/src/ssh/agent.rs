@@ -9,7 +9,7 @@ use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
-use kit_model::{CallError, ClusterUid, ErrorClass, MachineId, VolumeId};
+use kit_model::{CallError, ClusterUid, ErrorClass, HostWork, MachineId, VolumeId};
 use kit_planner::VolumeRecord;
 use kit_swarm::{Engine, ManagerEngine, run_command};
 use serde::Serialize;
@@ -129,6 +129,7 @@ impl Agent<'_> {
             list_version: self.list()?.map_or(0, |list| list.version),
             is_started: self.host.is_started(),
             problem: if record.live_machine().is_some() { self.host.problem().await } else { None },
+            work: self.host.work(),
             host_keys: ["ed25519", "ecdsa", "rsa"].into_iter().filter_map(host_key).collect(),
             manager_key: key_at(&self.host.file(MANAGER_KEY).with_extension("pub")),
             record,
@@ -174,6 +175,15 @@ impl Agent<'_> {
         };
         let is_live = |id: &MachineId| record.live_machine().is_some_and(|it| it.id(record.enrollment.ip) == *id);
         let is_current = |id: &VolumeId| record.volume.as_ref().is_some_and(|it| it.id(record.enrollment.ip) == *id);
+        let interrupts = match &change {
+            Change::Start(id) | Change::Reboot(id) | Change::Terminate(id) => is_live(id),
+            Change::StopController | Change::Leave | Change::Uninstall => true,
+            _ => false,
+        };
+        if interrupts && let Some(work) = self.host.work() {
+            return Err(failed(work.to_string()));
+        }
+        let _setup = interrupts.then(|| self.lock_setup()).transpose().map_err(failed)?;
         match change {
             Change::Enroll(enrollment) => self.enroll(record, enrollment).await,
             Change::SetList(list) => self.set_list(record, &list).await.map_err(failed),
@@ -225,6 +235,12 @@ impl Agent<'_> {
         }
     }
 
+    /// Keeps the `setup` script from starting while the lock is held. Fails if it is running.
+    fn lock_setup(&self) -> Result<FileLock, String> {
+        let lock = self.host.lock_setup().map_err(|error| format!("cannot check if the setup script runs: {error}"))?;
+        lock.ok_or_else(|| HostWork::Setup.to_string())
+    }
+
     async fn enroll(&self, mut record: HostRecord, mut enrollment: Enrollment) -> Result<(), CallError> {
         let former = &record.enrollment;
         if record.live_machine().is_some() && former.address != enrollment.address {
@@ -267,6 +283,8 @@ impl Agent<'_> {
         authorized_keys::update(&record.enrollment.user, own.and(Some(list))).await?;
         self.write(KNOWN_HOSTS, list.known_hosts().as_bytes())?;
         if record.live_machine().zip(own).is_some_and(|(machine, own)| machine.list_version < own.fenced_at) {
+            // A manager of a former Swarm does not wait for a package manager, which the stop does not end.
+            let _setup = self.lock_setup()?;
             self.terminate(record).await?;
         }
         // Last, so that the sender repeats an interrupted request.
@@ -381,5 +399,24 @@ mod tests {
         assert!(stored().unwrap().formed);
         agent.change(&uid, Change::RetireVolume(new.id(ip(1)))).await.unwrap();
         assert_eq!(stored(), None);
+    }
+
+    #[tokio::test]
+    async fn running_setup_is_reported_and_not_interrupted() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = BootPaths::in_directory(directory.path());
+        let agent = Agent { host: Installation { paths: &paths } };
+        let (generation, token, content) = (Generation(1), Token::new("t"), "c".into());
+        let machine =
+            MachineTags { generation, token, content, created_wall_ms: 0, list_version: 1, is_terminated: false };
+        let (id, enrollment) = (machine.id(ip(1)), crate::ssh::provider::tests::enrollment("managers.m1"));
+        agent.write_json(HOST_RECORD, &HostRecord { enrollment, volume: None, machine: Some(machine) }).unwrap();
+        let _running = agent.host.lock_setup().unwrap().unwrap();
+
+        assert_eq!(agent.report().await.unwrap().unwrap().work, Some(HostWork::Setup));
+        for change in [Change::Terminate(id), Change::StopController] {
+            let error = agent.change(&"u".into(), change).await.unwrap_err();
+            assert_eq!((error.class, error.message), (ErrorClass::NotYet, HostWork::Setup.to_string()));
+        }
     }
 }

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use kit_graph::Value;
 use kit_model::{
-    Address, BootDocument, CallError, ClusterUid, ContentHash, ErrorClass, Generation, HostProblem, MachineId, NodeId,
-    Token, VolumeId,
+    Address, BootDocument, CallError, ClusterUid, ContentHash, ErrorClass, Generation, HostProblem, HostWork,
+    MachineId, NodeId, Token, VolumeId,
 };
 use serde::{Deserialize, Serialize};
 
@@ -126,6 +126,8 @@ pub(super) struct Report {
     /// True if Kit starts with the host.
     pub(super) is_started: bool,
     pub(super) problem: Option<HostProblem>,
+    #[serde(default)]
+    pub(super) work: Option<HostWork>,
     pub(super) host_keys: Vec<PublicKey>,
     pub(super) manager_key: Option<PublicKey>,
 }

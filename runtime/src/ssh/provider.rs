@@ -390,6 +390,7 @@ fn add_report(inventory: &mut Inventory, uid: &ClusterUid, (ip, host): (IpAddr, 
     let id = machine.id(ip);
     let problem = report.problem.clone().filter(|problem| !matches!(problem, HostProblem::Unreachable { .. }));
     inventory.problems.extend(problem.map(|problem| (id.clone(), problem)));
+    inventory.busy.extend(report.work.map(|work| (id.clone(), work)));
     let ownership = tags(uid, host, machine.generation, &machine.token, machine.content.clone());
     inventory.machines.push(Machine { id, ownership, state, ip: Some(ip) });
 }
@@ -510,7 +511,15 @@ pub(super) mod tests {
             MachineTags { generation, token, content, created_wall_ms, list_version: 1, is_terminated: false };
         let record = HostRecord { enrollment: enrollment(address), volume, machine: Some(machine) };
         let host_keys = Vec::new();
-        Ok(Some(Report { record, list_version: 1, is_started: true, problem: None, host_keys, manager_key: None }))
+        Ok(Some(Report {
+            record,
+            list_version: 1,
+            is_started: true,
+            problem: None,
+            work: None,
+            host_keys,
+            manager_key: None,
+        }))
     }
 
     fn listed(reports: [Result<Option<Report>, String>; 3]) -> Inventory {

@@ -27,6 +27,7 @@ impl<'s> Planner<'s> {
 
     /// Checks that a machine may be rebooted or terminated now. The leader's own machine is left to its successor.
     pub(super) fn may_stop(&mut self, it: &MemberContext<'s>) -> StepResult {
+        self.check_host_is_idle(it)?;
         if it.address == *self.input.me {
             return Err(self.replace_leader(it));
         }

@@ -19,12 +19,13 @@ impl<'s> Planner<'s> {
         let stays = |because: &str| Condition::HostUnreachable { why: why.to_owned(), because: because.to_owned() };
         if let Some(operation) = self.next_state.state().operation(address) {
             let open_ms = input.reconcile_state.operation_for(address, input.now);
+            let boot_ms = it.group.at_least_start_timeout(input.policy.host_boot_ms);
             let failure = match input.reconcile_state.reboot(address, input.now) {
-                _ if !operation.rebooted && open_ms < input.policy.join_ms => {
+                _ if !operation.rebooted && open_ms < input.policy.start_timeout_ms(it.group) => {
                     return Err(stays("Kit continues its work on the host when it answers"));
                 }
-                (Reboot::Done, since_ms) if since_ms < input.policy.host_boot_ms => {
-                    return Err(waits(true, input.policy.host_boot_ms - since_ms));
+                (Reboot::Done, since_ms) if since_ms < boot_ms => {
+                    return Err(waits(true, boot_ms - since_ms));
                 }
                 (Reboot::Done, _) => Some("no answer after a restart"),
                 (Reboot::Refused(error), _) => Some(error.as_str()),

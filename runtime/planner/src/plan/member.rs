@@ -76,6 +76,7 @@ impl<'s> Planner<'s> {
             self.check_no_vote(it)?;
         }
         self.next_state.operation(&it.address)?.pending_termination.insert(machine.id.clone());
+        self.check_host_is_idle(it)?;
         self.note_stopped(it);
         self.add_step(&it.address, Action::TerminateMachine { machine: machine.id.clone() }, why)
     }
@@ -330,10 +331,9 @@ impl<'s> Planner<'s> {
         let input = self.input;
         if let Some(operation) = operation
             && machine.state == MachineState::Pending
-            && input.reconcile_state.joining_for(&it.address, &machine.id, input.now) >= input.policy.join_ms
+            && self.start_left_ms(it, machine) == 0
         {
-            let why = format!("machine {} did not start", machine.id);
-            return self.count_failure(it, operation, &why, Some(machine));
+            return self.count_failure(it, operation, &self.start_timed_out(it, "not started"), Some(machine));
         }
         if machine.state == MachineState::Running && it.has_volume() && it.observed.volume().is_none() {
             return self.replace_missing_volume(it, machine);
@@ -390,13 +390,13 @@ impl<'s> Planner<'s> {
         {
             return self.continue_reboot(it, machine);
         }
-        let is_joining = input.reconcile_state.joining_for(address, &machine.id, input.now) < input.policy.join_ms;
+        let is_joining = self.start_left_ms(it, machine) > 0;
         match operation {
             Some(operation) if is_former(operation, machine) => self.continue_update(it, machine, node),
             // Without an operation, quorum recovery or an earlier leader created the machine.
             Some(_) | None if is_joining && (operation.is_some() || !has_reported) => Err(match it.group.role {
                 Role::Stateful => service_starts(it, machine),
-                _ => Condition::Joining { machine: machine.id.clone() },
+                _ => self.start_condition(it, machine),
             }),
             // An update of a service that does not become healthy is taken back. Other members may need hours to copy their data.
             Some(operation) if has_reported && node.is_none() && operation.kind != OperationKind::Update => {
@@ -411,13 +411,8 @@ impl<'s> Planner<'s> {
             None if it.group.role == Role::Stateful && !has_reported => Err(service_starts(it, machine)),
             Some(operation) => {
                 let why = match it.observed.service_on(machine).and_then(|service| service.failure.as_ref()) {
-                    Some(why) => format!("its service did not become healthy: {why}"),
-                    None if it.group.role == Role::Worker && it.has_volume() && it.observed.nodes.is_empty() => {
-                        format!(
-                            "its node did not join; if its volume is from a removed node, run `kitc resume --rejoin {address}`"
-                        )
-                    }
-                    None => format!("the node of machine {} did not join", machine.id),
+                    Some(why) => format!("its service did not become healthy within `start_timeout`: {why}"),
+                    None => self.why_not_joined(it, machine),
                 };
                 self.count_failure(it, operation, &why, Some(machine))
             }
@@ -493,7 +488,7 @@ impl<'s> Planner<'s> {
     fn has_lost_node(&self, it: &MemberContext<'s>, operation: Option<&Operation>, machine: &Machine) -> bool {
         let input = self.input;
         let is_used = |volume: &Volume| volume.ownership.generation < machine.ownership.generation;
-        let is_late = input.reconcile_state.joining_for(&it.address, &machine.id, input.now) >= input.policy.join_ms;
+        let is_late = self.start_left_ms(it, machine) == 0 && !self.is_in_setup(it, machine);
         // A machine can join only during its operation.
         let cannot_join = operation.is_none() || (is_late && it.observed.volume().is_some_and(is_used));
         cannot_join && self.had_volume(it) && !input.state.failures.contains_key(&it.address)

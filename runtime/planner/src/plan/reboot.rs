@@ -13,8 +13,10 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let address = &it.address;
         let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
-        if has_reported && down_ms < it.group.grace_ms {
-            let grace_left_ms = self.time_to_repair(it, it.group.grace_ms - down_ms)?;
+        self.check_host_is_idle(it)?;
+        let grace_ms = self.grace_ms(it, machine);
+        if has_reported && down_ms < grace_ms {
+            let grace_left_ms = self.time_to_repair(it, grace_ms - down_ms)?;
             return Err(match it.observed.service_on(machine).and_then(|service| service.failure.clone()) {
                 Some(why) => Condition::ServiceDown { why, grace_left_ms: Some(grace_left_ms) },
                 None => Condition::NodeDown { grace_left_ms },
@@ -47,7 +49,8 @@ impl<'s> Planner<'s> {
             (Reboot::Done, since_ms) => {
                 // After a stop and a start, the time counts from the start.
                 let down_ms = input.reconcile_state.down_for(&it.address, input.now);
-                match input.policy.reboot_ms.saturating_sub(down_ms.map_or(since_ms, |down| down.min(since_ms))) {
+                let reboot_ms = it.group.at_least_start_timeout(input.policy.reboot_ms);
+                match reboot_ms.saturating_sub(down_ms.map_or(since_ms, |down| down.min(since_ms))) {
                     0 => self.replace_after_reboot(it, machine, "it stayed down after a reboot"),
                     left_ms => Err(Condition::Rebooting { left_ms }),
                 }

@@ -261,6 +261,7 @@ fn group_without_spec(role: Role) -> GroupSpec {
         max_unavailable: Amount::Count(0),
         drain_ms: DRAIN_MS,
         grace_ms: 0,
+        start_timeout_ms: None,
         labels: BTreeMap::new(),
         tasks: true,
         service: None,

@@ -8,12 +8,13 @@ use std::sync::Arc;
 
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
-    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootReport, Claim, ClusterState,
-    ClusterUid, ContentHash, ControllerIdentity, Epoch, Failures, Generation, GroupSpec, HostProblem, Inventory,
-    LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState, ManagerStatus, MemberSpec,
-    NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind, OwnershipTags, Plan, Policy,
-    Reachability, RevisionId, Role, ServiceMember, ServiceReport, ServiceScripts, ServiceSpec, ServiceStage,
-    SnapshotPolicy, Spec, StoppedUpdate, SwarmView, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
+    Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootReport, BootStage, Claim,
+    ClusterState, ClusterUid, ContentHash, ControllerIdentity, Epoch, Failures, Generation, GroupSpec, HostProblem,
+    HostWork, Inventory, LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState,
+    ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind,
+    OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, ServiceMember, ServiceReport, ServiceScripts,
+    ServiceSpec, ServiceStage, SnapshotPolicy, Spec, StoppedUpdate, SwarmView, Token, UnmanagedResource, Volume,
+    VolumeId, VolumeState,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -73,6 +74,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         max_unavailable: Amount::Percent(25),
         drain_ms: 300_000,
         grace_ms: if role == Role::Manager { 60_000 } else { 300_000 },
+        start_timeout_ms: None,
         labels: BTreeMap::new(),
         tasks: true,
         service: None,
@@ -336,6 +338,21 @@ impl TestCluster {
             "boot-fails" => {
                 let id = self.machine(&address(1)).id.clone();
                 self.inventory.problems.insert(id, HostProblem::BootFailed("setup".to_owned()));
+            }
+            "busy" => {
+                let id = self.machine(&address(1)).id.clone();
+                self.inventory.busy.insert(id, if has("setup") { HostWork::Setup } else { HostWork::PackageManager });
+            }
+            "idle" => self.inventory.busy.clear(),
+            "reports" => {
+                let stage = if has("setup") { BootStage::Setup } else { BootStage::Failed(words[2..].join(" ")) };
+                let generation = self.machine(&address(1)).ownership.generation;
+                self.findings.push((address(1), BootReport::Stage(generation, stage)));
+            }
+            "start-timeout" => {
+                let spec = Arc::make_mut(self.specs.get_mut("A").expect("the revision"));
+                let group = spec.groups.get_mut(words[1]).expect("the group");
+                group.start_timeout_ms = Some(kit_graph::parse_duration_ms(words[2]).expect("a duration"));
             }
             "ip" => {
                 let at = address(1);

@@ -89,6 +89,7 @@ impl Connection {
             snapshots: volumes.iter().filter_map(last_snapshot).collect(),
             load_balancers: reading.join_all().await.into_iter().collect(),
             problems: [].into(),
+            busy: [].into(),
             details: details(instances.values(), &volumes),
             at,
         })

@@ -89,6 +89,7 @@ fn inventory(
         load_balancers: [].into(),
         snapshots: std::collections::BTreeMap::new(),
         problems: [].into(),
+        busy: [].into(),
         details: details.collect(),
         at,
     }

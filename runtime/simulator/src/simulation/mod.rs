@@ -290,7 +290,7 @@ impl Simulation {
 
     /// Runs until the cluster is healthy after the last fault, or an invariant breaks. A cluster that stays unhealthy breaks I21.
     pub(crate) fn run_until_converged(&mut self) {
-        let until_ms = self.faults_over_ms + CONVERGENCE_BOUND_MS;
+        let until_ms = self.faults_over_ms + self.cluster.spec().time_for_starts_ms(CONVERGENCE_BOUND_MS);
         while self.violation.is_none() && self.steps < MAX_STEPS {
             self.steps += 1;
             let next_task = self.tasks.next_ms();
@@ -421,5 +421,6 @@ fn settings_of(cluster: &SimulatedCluster) -> SimSettings {
     if cluster.has_hosts() {
         use_host_settings(&mut settings);
     }
+    settings.ticket_ms = cluster.spec().ticket_lifetime_ms(settings.ticket_ms);
     settings
 }

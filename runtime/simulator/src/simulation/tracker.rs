@@ -391,6 +391,12 @@ impl Simulation {
             let address = blocked.address.as_ref().map_or("cluster", Address::as_str);
             text.push_str(&format!("; {address}: {}", blocked.reason));
         }
+        let start_ms = super::settings_of(&self.cluster).pending_ms;
+        let groups = self.operator.wanted.groups.values();
+        for group in groups.filter(|group| self.policy.start_timeout_ms(group) <= start_ms) {
+            let start = kit_graph::format_duration(start_ms);
+            text.push_str(&format!("; a start takes {start}: set a longer `start_timeout` in group {}", group.name));
+        }
         text
     }
 

@@ -189,6 +189,7 @@ pub fn spec(world: &World) -> Spec {
             max_unavailable: Amount::Count(1),
             drain_ms: 0,
             grace_ms: 0,
+            start_timeout_ms: None,
             labels: BTreeMap::new(),
             tasks: true,
             service: None,

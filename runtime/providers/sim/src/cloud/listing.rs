@@ -126,6 +126,7 @@ impl SimCloud {
             load_balancers: BTreeMap::new(),
             snapshots: self.last_snapshots(uid, at),
             problems: BTreeMap::new(),
+            busy: BTreeMap::new(),
             details: BTreeMap::new(),
             at,
         })
