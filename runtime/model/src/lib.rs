@@ -8,6 +8,7 @@ mod boot;
 mod clock;
 mod cluster_state;
 mod codes;
+mod docker_api;
 mod event;
 mod guarded_call;
 mod identity;
@@ -37,6 +38,7 @@ pub use cluster_state::{
     OperationKind, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
 };
 pub use codes::{ConditionPage, REASONS};
+pub use docker_api::DockerApiVersion;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use guarded_call::GuardedCall;
 pub use identity::{

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use kit_swarm::Identity;
+use kit_swarm::{Engine, Identity};
 use tokio::net::UnixStream;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -109,6 +109,8 @@ impl Machine<'_> {
                 .with_help(format!("see its log: {log}"))
         };
         self.services.start().await.map_err(failed)?;
+        // The `setup` script may have installed a Docker with other API versions.
+        self.engine = Engine::at(&self.paths.socket);
         let begun = Instant::now();
         let identity = loop {
             match self.engine.identity(INFO_TIMEOUT).await {
@@ -178,7 +180,7 @@ mod tests {
 
     use async_trait::async_trait;
     use kit_model::{BootDocument, Generation};
-    use kit_swarm::{Engine, EngineService};
+    use kit_swarm::EngineService;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
 
@@ -277,12 +279,13 @@ mod tests {
                 if stream.read(&mut piece).await.unwrap_or(0) == 0 {
                     continue;
                 }
-                if silent > 0 {
+                let asks_for_versions = piece.starts_with(b"GET /version ");
+                if silent > 0 && !asks_for_versions {
                     silent -= 1;
                     kept.push(stream);
                     continue;
                 }
-                let body = format!(r#"{{"Labels":[{labels}]}}"#);
+                let body = format!(r#"{{"ApiVersion":"1.52","Labels":[{labels}]}}"#);
                 let head = "HTTP/1.1 200 x\r\nContent-Type: application/json\r\nConnection: close\r\n";
                 let _ =
                     stream.write_all(format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).await;

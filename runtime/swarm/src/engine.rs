@@ -3,10 +3,12 @@
 use std::ffi::OsString;
 use std::future::Future;
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, Docker};
+use kit_model::DockerApiVersion;
 use thiserror::Error;
 use tokio::time::timeout;
 
@@ -29,6 +31,8 @@ pub struct Engine {
     socket: PathBuf,
     /// Its name in error messages.
     display_name: String,
+    /// The negotiated version of its API, until it refuses that.
+    api_version: Arc<Mutex<Option<DockerApiVersion>>>,
 }
 
 /// An error answer.
@@ -138,7 +142,7 @@ impl Engine {
     #[must_use]
     pub fn at(socket: impl Into<PathBuf>) -> Self {
         let socket = socket.into();
-        Self { display_name: socket.display().to_string(), socket }
+        Self { display_name: socket.display().to_string(), socket, api_version: Arc::default() }
     }
 
     /// Sets the name in error messages, for a socket that only forwards to Docker.
@@ -153,9 +157,44 @@ impl Engine {
         &self.socket
     }
 
-    /// Sends one request. Each has its own HTTP client, so that a new socket is found.
+    /// Sends one request. Before the first one, asks Docker for the versions of its API.
     pub(crate) async fn send_request<T, Answer>(
         &self,
+        time_limit: Duration,
+        question: impl FnOnce(Docker) -> Answer,
+    ) -> Result<T, EngineError>
+    where
+        Answer: Future<Output = Result<T, Error>>,
+    {
+        let version = self.negotiate_version(time_limit).await?;
+        let answer = self.send_with_version(Some(version), time_limit, question).await;
+        if let Err(EngineError::Refused(refusal)) = &answer
+            && DockerApiVersion::is_refusal(refusal.status, &refusal.message)
+        {
+            *self.known_version() = None;
+        }
+        answer
+    }
+
+    fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {
+        self.api_version.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    async fn negotiate_version(&self, time_limit: Duration) -> Result<DockerApiVersion, EngineError> {
+        let known = *self.known_version();
+        if let Some(version) = known {
+            return Ok(version);
+        }
+        let served = self.send_with_version(None, time_limit, async |docker| docker.version().await).await?;
+        let version = DockerApiVersion::negotiate(served.api_version.as_deref(), served.min_api_version.as_deref());
+        *self.known_version() = version;
+        version.ok_or_else(|| EngineError::Silent(format!("Docker at {} names no API version", self.display_name)))
+    }
+
+    /// Sends one request with this version in its path. Each has its own HTTP client, so that a new socket is found.
+    pub(crate) async fn send_with_version<T, Answer>(
+        &self,
+        version: Option<DockerApiVersion>,
         time_limit: Duration,
         question: impl FnOnce(Docker) -> Answer,
     ) -> Result<T, EngineError>
@@ -165,6 +204,13 @@ impl Engine {
         let path = self.socket.to_string_lossy();
         let docker = Docker::connect_with_unix(&path, CLIENT_TIMEOUT_S, API_DEFAULT_VERSION)
             .map_err(|error| self.no_answer(error))?;
+        // Bollard 0.21 drops the version that it is given.
+        let docker = docker.with_request_modifier(move |mut request| {
+            if let Ok(uri) = DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse() {
+                *request.uri_mut() = uri;
+            }
+            request
+        });
         match timeout(time_limit, question(docker)).await {
             Ok(answer) => answer.map_err(|error| self.no_answer(error)),
             Err(_) => Err(EngineError::Silent(format!(
@@ -195,7 +241,7 @@ impl Engine {
 #[cfg(test)]
 pub(crate) mod tests {
     use std::collections::VecDeque;
-    use std::sync::{Arc, Mutex};
+    use std::sync::atomic::{AtomicU32, Ordering};
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
@@ -218,6 +264,8 @@ pub(crate) mod tests {
     pub(crate) struct FakeEngine {
         pub(crate) engine: Engine,
         pub(crate) asked: Arc<Mutex<Vec<String>>>,
+        /// Number of requests for its API versions.
+        negotiations: Arc<AtomicU32>,
         _directory: tempfile::TempDir,
     }
 
@@ -234,12 +282,26 @@ pub(crate) mod tests {
             let listener = UnixListener::bind(&socket).unwrap();
             let asked = Arc::new(Mutex::new(Vec::new()));
             let received = Arc::clone(&asked);
+            let negotiations = Arc::new(AtomicU32::new(0));
+            let negotiated = Arc::clone(&negotiations);
             tokio::spawn(async move {
                 let mut kept = Vec::new();
                 while let Ok((mut stream, _)) = listener.accept().await {
                     let request = read_request(&mut stream).await;
-                    let answer = answer(&request);
-                    received.lock().unwrap().push(request);
+                    // As Docker 20.10, but it requires the version. Tests see the requests without it.
+                    let answer = match request.split_once(" /v1.41/") {
+                        Some((method, rest)) => {
+                            let request = format!("{method} /{rest}");
+                            let answer = answer(&request);
+                            received.lock().unwrap().push(request);
+                            answer
+                        }
+                        None if request == "GET /version" => {
+                            negotiated.fetch_add(1, Ordering::SeqCst);
+                            reply(r#"{"ApiVersion":"1.41","MinAPIVersion":"1.12"}"#)
+                        }
+                        None => error_reply(400, &format!("wrong version in the request line: {request}")),
+                    };
                     match answer {
                         Reply::Complete(status, body) => {
                             let head = format!("HTTP/1.1 {status} x\r\nContent-Type: application/json\r\n");
@@ -254,7 +316,7 @@ pub(crate) mod tests {
                     }
                 }
             });
-            Self { engine: Engine::at(socket), asked, _directory: directory }
+            Self { engine: Engine::at(socket), asked, negotiations, _directory: directory }
         }
 
         pub(crate) fn asked(&self) -> Vec<String> {
@@ -346,6 +408,18 @@ pub(crate) mod tests {
                 fake.engine.send_request(QUERY_TIMEOUT, async |docker| docker.version().await).await.unwrap_err();
             assert!(matches!(error, EngineError::Silent(_)), "{error:?}");
         }
+    }
+
+    #[tokio::test]
+    async fn version_is_negotiated_once_and_again_after_a_refusal() {
+        let too_old = "client version 1.41 is too old. Minimum supported API version is 1.44";
+        let fake = FakeEngine::with_replies(vec![reply("{}"), error_reply(400, too_old), reply("{}")]);
+        let info = || fake.engine.send_request(QUERY_TIMEOUT, async |docker| docker.info().await);
+        info().await.unwrap();
+        assert_eq!(info().await.unwrap_err().to_string(), too_old);
+        assert_eq!(fake.negotiations.load(Ordering::SeqCst), 1);
+        info().await.unwrap();
+        assert_eq!(fake.negotiations.load(Ordering::SeqCst), 2);
     }
 
     #[tokio::test]

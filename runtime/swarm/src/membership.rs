@@ -46,7 +46,7 @@ pub enum SwarmMembership {
 impl Engine {
     /// True if Docker answers.
     pub async fn answers(&self) -> bool {
-        self.send_request(QUERY_TIMEOUT, async |docker| docker.ping().await).await.is_ok()
+        self.send_with_version(None, QUERY_TIMEOUT, async |docker| docker.ping().await).await.is_ok()
     }
 
     /// Returns the machine's state in a Swarm.

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use kit_graph::{Instance, Value};
 use kit_loader::{FetchError, Fetcher, Limits};
-use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
+use kit_model::{DockerApiVersion, MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 use url::Url;
 
 use super::{MAX_ANSWER_BYTES, QUERY_TIMEOUT, argument};
@@ -89,6 +89,12 @@ impl Engine {
         text_at(&answer, "/Version").map(Ok).ok_or_else(|| self.unexpected("/version"))
     }
 
+    fn negotiate_version(&self) -> Result<DockerApiVersion, MetadataError> {
+        let answer = self.get("/version").map_err(|error| self.failed(&error))?;
+        DockerApiVersion::negotiate(answer["ApiVersion"].as_str(), answer["MinAPIVersion"].as_str())
+            .ok_or_else(|| self.unexpected("/version"))
+    }
+
     /// Returns the image with its digest from the registry, or else from the Engine's local copy.
     fn image(&self, name: &str) -> Result<Result<String, String>, MetadataError> {
         let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._/:@-".contains(&byte);
@@ -99,8 +105,9 @@ impl Engine {
         {
             return Err(MetadataError::new(format!("{name:?} is not a valid image name")));
         }
+        let version = self.negotiate_version()?;
         let pinned = |digest: &str| format!("{}@{digest}", name.split('@').next().unwrap_or(name));
-        let remote = match self.get(&format!("/distribution/{name}/json")) {
+        let remote = match self.get(&format!("{version}/distribution/{name}/json")) {
             Ok(answer) => match text_at(&answer, "/Descriptor/digest") {
                 Some(digest) => return Ok(Ok(pinned(&digest))),
                 None => return Err(self.unexpected("/distribution")),
@@ -109,7 +116,7 @@ impl Engine {
             Err(error) if error.status.is_none() => return Err(self.failed(&error)),
             Err(error) => error,
         };
-        match self.get(&format!("/images/{name}/json")) {
+        match self.get(&format!("{version}/images/{name}/json")) {
             Ok(answer) => match text_at(&answer, "/RepoDigests/0").as_deref().and_then(|digest| digest.split_once('@'))
             {
                 Some((_, digest)) => Ok(Ok(pinned(digest))),

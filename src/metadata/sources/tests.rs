@@ -292,11 +292,11 @@ fn docker_returns_versions_and_image_digests() {
         &directory.path().join("docker.sock"),
         &[
             ("/version", json(r#"{"Version": "29.1.0", "ApiVersion": "1.52"}"#)),
-            ("/distribution/debian:12/json", json(r#"{"Descriptor": {"digest": "sha256:00ff"}}"#)),
-            ("/distribution/own:1/json", Reply::Status("403 Forbidden")),
-            ("/images/own:1/json", json(r#"{"RepoDigests": ["registry.example/own@sha256:0a0a"]}"#)),
-            ("/images/built:1/json", json(r#"{"RepoDigests": []}"#)),
-            ("/images/odd:1/json", json(r#"{"Repo"#)),
+            ("/v1.52/distribution/debian:12/json", json(r#"{"Descriptor": {"digest": "sha256:00ff"}}"#)),
+            ("/v1.52/distribution/own:1/json", Reply::Status("403 Forbidden")),
+            ("/v1.52/images/own:1/json", json(r#"{"RepoDigests": ["registry.example/own@sha256:0a0a"]}"#)),
+            ("/v1.52/images/built:1/json", json(r#"{"RepoDigests": []}"#)),
+            ("/v1.52/images/odd:1/json", json(r#"{"Repo"#)),
         ],
     );
     let ask = |path: &str, image: Option<&str>| {

@@ -60,7 +60,7 @@ impl BootMethod {
 impl Engine {
     /// Returns the boot method of an image, or none if the image does not exist.
     pub(crate) async fn booting(&self, image: &str) -> Result<Option<BootMethod>, EngineError> {
-        match self.connect()?.inspect_image(image).await.map_err(|error| self.error(error)) {
+        match self.connect().await?.inspect_image(image).await.map_err(|error| self.error(error)) {
             Ok(image) => Ok(Some(BootMethod::of(image.config.as_ref()))),
             Err(EngineError::Answered(404, _)) => Ok(None),
             Err(error) => Err(error),

@@ -1,6 +1,7 @@
 //! Client of the Docker Engine: requests with a timeout, and errors for the operator.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bollard::errors::Error;
 use bollard::models::{ContainerInspectResponse, ContainerSummary, Network, Volume};
@@ -8,7 +9,7 @@ use bollard::query_parameters::{
     InspectContainerOptions, ListContainersOptionsBuilder, ListNetworksOptionsBuilder, ListVolumesOptionsBuilder,
 };
 use bollard::{API_DEFAULT_VERSION, Docker};
-use kit_model::{CallError, ClusterUid, ErrorClass, MachineId, Outcome, ProviderError};
+use kit_model::{CallError, ClusterUid, DockerApiVersion, ErrorClass, MachineId, Outcome, ProviderError};
 
 use crate::labels;
 
@@ -22,12 +23,14 @@ const ID_CHARACTERS: usize = 12;
 #[derive(Debug, Clone)]
 pub(crate) struct Engine {
     socket: PathBuf,
+    /// The negotiated version of its API, until it refuses that.
+    api_version: Arc<Mutex<Option<DockerApiVersion>>>,
 }
 
 /// Error of a request.
 #[derive(Debug)]
 pub(crate) enum EngineError {
-    /// Nothing listens at the socket, so nothing was sent.
+    /// Nothing listens at the socket, or no API version was agreed on, so the request had no effect.
     Unreachable(String),
     /// Docker answered with this HTTP status and message.
     Answered(u16, String),
@@ -36,18 +39,46 @@ pub(crate) enum EngineError {
 }
 
 impl Engine {
-    pub(crate) const fn at(socket: PathBuf) -> Self {
-        Self { socket }
+    pub(crate) fn at(socket: PathBuf) -> Self {
+        Self { socket, api_version: Arc::default() }
     }
 
     pub(crate) fn socket(&self) -> &Path {
         &self.socket
     }
 
-    /// Returns a connection for one request. It opens with the request.
-    pub(crate) fn connect(&self) -> Result<Docker, EngineError> {
+    /// Returns a connection for one request. It opens with the request. Before the first one, asks Docker for the versions of its API.
+    pub(crate) async fn connect(&self) -> Result<Docker, EngineError> {
+        let known = *self.known_version();
+        if known.is_some() {
+            return self.connect_with_version(known);
+        }
+        let served = self.connect_with_version(None)?.version().await.map_err(|error| match self.error(error) {
+            EngineError::Silent(why) => EngineError::Unreachable(why),
+            error => error,
+        })?;
+        let version = DockerApiVersion::negotiate(served.api_version.as_deref(), served.min_api_version.as_deref());
+        if version.is_none() {
+            return Err(EngineError::Unreachable(format!("Docker at {} names no API version", self.socket.display())));
+        }
+        *self.known_version() = version;
+        self.connect_with_version(version)
+    }
+
+    fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {
+        self.api_version.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn connect_with_version(&self, version: Option<DockerApiVersion>) -> Result<Docker, EngineError> {
         let path = self.socket.to_string_lossy();
-        Docker::connect_with_unix(&path, REQUEST_SECONDS, API_DEFAULT_VERSION).map_err(|error| self.error(error))
+        let docker = Docker::connect_with_unix(&path, REQUEST_SECONDS, API_DEFAULT_VERSION);
+        // Bollard 0.21 drops the version that it is given.
+        Ok(docker.map_err(|error| self.error(error))?.with_request_modifier(move |mut request| {
+            if let Ok(uri) = DockerApiVersion::set_in_url(version, &request.uri().to_string()).parse() {
+                *request.uri_mut() = uri;
+            }
+            request
+        }))
     }
 
     /// Converts an error of the client library.
@@ -64,6 +95,13 @@ impl Engine {
             })
         };
         match error {
+            Error::DockerResponseServerError { status_code, message }
+                if DockerApiVersion::is_refusal(status_code, &message) =>
+            {
+                // The request had no effect, and the next one negotiates again.
+                *self.known_version() = None;
+                EngineError::Unreachable(format!("Docker at {socket} has changed its API versions: {message}"))
+            }
             Error::DockerResponseServerError { status_code, message } => EngineError::Answered(status_code, message),
             Error::SocketNotFoundError(_) => unreachable("no such socket"),
             Error::HyperLegacyError { err } if err.is_connect() => unreachable(&root_of(&err)),
@@ -77,14 +115,14 @@ impl Engine {
     /// Returns all containers. Those outside the cluster may use a member's IP address.
     pub(crate) async fn containers(&self) -> Result<Vec<ContainerSummary>, EngineError> {
         let options = ListContainersOptionsBuilder::new().all(true).build();
-        self.connect()?.list_containers(Some(options)).await.map_err(|error| self.error(error))
+        self.connect().await?.list_containers(Some(options)).await.map_err(|error| self.error(error))
     }
 
     /// Returns the volumes with the cluster's label, including records.
     pub(crate) async fn volumes(&self, uid: &ClusterUid) -> Result<Vec<Volume>, EngineError> {
         let filters = labels::filter(labels::UID, uid.as_str());
         let options = ListVolumesOptionsBuilder::new().filters(&filters).build();
-        let answer = self.connect()?.list_volumes(Some(options)).await.map_err(|error| self.error(error))?;
+        let answer = self.connect().await?.list_volumes(Some(options)).await.map_err(|error| self.error(error))?;
         Ok(answer.volumes.unwrap_or_default())
     }
 
@@ -92,17 +130,17 @@ impl Engine {
     pub(crate) async fn networks(&self, uid: &ClusterUid) -> Result<Vec<Network>, EngineError> {
         let filters = labels::filter(labels::UID, uid.as_str());
         let options = ListNetworksOptionsBuilder::new().filters(&filters).build();
-        self.connect()?.list_networks(Some(options)).await.map_err(|error| self.error(error))
+        self.connect().await?.list_networks(Some(options)).await.map_err(|error| self.error(error))
     }
 
     /// Returns the volume with this name.
     pub(crate) async fn volume(&self, name: &str) -> Result<Option<Volume>, EngineError> {
-        found(self.connect()?.inspect_volume(name).await.map_err(|error| self.error(error)))
+        found(self.connect().await?.inspect_volume(name).await.map_err(|error| self.error(error)))
     }
 
     /// Returns the container with this name or ID.
     pub(crate) async fn container(&self, name: &str) -> Result<Option<ContainerInspectResponse>, EngineError> {
-        let asked = self.connect()?.inspect_container(name, None::<InspectContainerOptions>).await;
+        let asked = self.connect().await?.inspect_container(name, None::<InspectContainerOptions>).await;
         found(asked.map_err(|error| self.error(error)))
     }
 }
@@ -180,4 +218,33 @@ pub(crate) fn refusal(class: ErrorClass, code: &str, message: impl Into<String>)
 
 pub(crate) fn refused(class: ErrorClass, code: &str, message: impl Into<String>) -> Outcome {
     Outcome::Refused(refusal(class, code, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    use std::os::unix::net::UnixListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn request_line_has_the_negotiated_version() {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = Engine::at(directory.path().join("docker.sock"));
+        let listener = UnixListener::bind(engine.socket()).unwrap();
+        let answer = move |body: &str| {
+            let (mut stream, _) = listener.accept().unwrap();
+            let lines = BufReader::new(&stream).lines().map(Result::unwrap);
+            let mut head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            write!(stream, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{body}", body.len()).unwrap();
+            head.remove(0)
+        };
+        let docker = std::thread::spawn(move || [r#"{"ApiVersion":"1.45"}"#, "{}", "{}"].map(answer));
+        engine.container("a").await.unwrap();
+        engine.container("b").await.unwrap();
+        assert_eq!(
+            docker.join().unwrap(),
+            ["GET /version HTTP/1.1", "GET /v1.45/containers/a/json HTTP/1.1", "GET /v1.45/containers/b/json HTTP/1.1"]
+        );
+    }
 }

@@ -39,7 +39,7 @@ impl DockerProvider {
 
 impl Engine {
     async fn has_image(&self, image: &str) -> Result<bool, EngineError> {
-        match self.connect()?.inspect_image(image).await.map_err(|error| self.error(error)) {
+        match self.connect().await?.inspect_image(image).await.map_err(|error| self.error(error)) {
             Ok(_) => Ok(true),
             Err(EngineError::Answered(404, _)) => Ok(false),
             Err(error) => Err(error),
@@ -50,7 +50,7 @@ impl Engine {
         let words = |error: EngineError| error.into_provider().message;
         let (name, tag) = parts_of(image);
         let options = CreateImageOptionsBuilder::new().from_image(name).tag(tag).build();
-        let connection = self.connect().map_err(words)?.with_timeout(SILENCE);
+        let connection = self.connect().await.map_err(words)?.with_timeout(SILENCE);
         let mut parts = connection.create_image(Some(options), None, None);
         loop {
             match timeout(SILENCE, parts.next()).await {

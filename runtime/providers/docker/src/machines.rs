@@ -164,7 +164,7 @@ impl Engine {
         booting.arrange(&mut body);
         let made = loop {
             let options = CreateContainerOptionsBuilder::new().name(&name).build();
-            let connection = self.connect().map_err(EngineError::into_outcome)?;
+            let connection = self.connect().await.map_err(EngineError::into_outcome)?;
             call.check_lease()?;
             let made = connection.create_container(Some(options), body.clone()).await;
             let made = made.map_err(|error| self.error(error));
@@ -273,7 +273,7 @@ impl Engine {
             refused(ErrorClass::Fatal, "BootDocument", format!("cannot read the files for its first boot: {error}"))
         })?;
         let options = UploadToContainerOptionsBuilder::new().path("/").build();
-        let connection = self.connect().map_err(EngineError::into_outcome)?;
+        let connection = self.connect().await.map_err(EngineError::into_outcome)?;
         call.check_lease()?;
         let body = bollard::body_try_stream(archive.map_ok(Into::into));
         let sent = connection.upload_to_container(id.as_str(), Some(options), body).await;
@@ -284,7 +284,7 @@ impl Engine {
     /// Reads a file of a container, which need not run. None if the file does not exist.
     pub(crate) async fn file_of(&self, id: &MachineId, path: &str) -> Result<Option<Vec<u8>>, EngineError> {
         let options = DownloadFromContainerOptionsBuilder::new().path(path).build();
-        let connection = self.connect()?;
+        let connection = self.connect().await?;
         let mut pieces = connection.download_from_container(id.as_str(), Some(options));
         let mut archive = Vec::new();
         while let Some(piece) = pieces.next().await {
@@ -313,7 +313,7 @@ impl Engine {
     /// True if a container has a file. It need not run.
     async fn has_file(&self, id: &MachineId, path: &str) -> Result<bool, EngineError> {
         let options = ContainerArchiveInfoOptionsBuilder::new().path(path).build();
-        let asked = self.connect()?.get_container_archive_info(id.as_str(), Some(options)).await;
+        let asked = self.connect().await?.get_container_archive_info(id.as_str(), Some(options)).await;
         match asked.map_err(|error| self.error(error)) {
             Ok(_) => Ok(true),
             Err(EngineError::Answered(404, _)) => Ok(false),
@@ -322,7 +322,7 @@ impl Engine {
     }
 
     async fn run(&self, id: &MachineId, call: &mut GuardedCall<'_>) -> Result<Start, Outcome> {
-        let connection = self.connect().map_err(EngineError::into_outcome)?;
+        let connection = self.connect().await.map_err(EngineError::into_outcome)?;
         call.check_lease()?;
         let started = connection.start_container(id.as_str(), None::<StartContainerOptions>).await;
         match started.map_err(|error| self.error(error)) {
@@ -381,7 +381,7 @@ impl Engine {
             other => return Err(wrong_state(machine, other)),
         }
         let options = RestartContainerOptionsBuilder::new().t(REBOOT_GRACE_S).build();
-        let connection = self.connect().map_err(EngineError::into_outcome)?;
+        let connection = self.connect().await.map_err(EngineError::into_outcome)?;
         call.check_lease()?;
         let done = connection.restart_container(machine.as_str(), Some(options)).await;
         match done.map_err(|error| self.error(error)) {
@@ -426,7 +426,13 @@ impl Engine {
     /// Removes a container and its anonymous volumes. A running one only with `force`.
     async fn remove_container(&self, id: &MachineId, force: bool) -> Result<(), EngineError> {
         let options = RemoveContainerOptionsBuilder::new().force(force).v(true).build();
-        match self.connect()?.remove_container(id.as_str(), Some(options)).await.map_err(|error| self.error(error)) {
+        match self
+            .connect()
+            .await?
+            .remove_container(id.as_str(), Some(options))
+            .await
+            .map_err(|error| self.error(error))
+        {
             Err(EngineError::Answered(404, _)) => Ok(()),
             // Another process is removing it.
             Err(EngineError::Answered(409, message)) if message.contains("already in progress") => Ok(()),

@@ -95,7 +95,7 @@ impl Engine {
             labels: Some(labels::of_ownership(&ownership, content)),
             ..NetworkCreateRequest::default()
         };
-        let connection = self.connect().map_err(EngineError::into_outcome)?;
+        let connection = self.connect().await.map_err(EngineError::into_outcome)?;
         call.check_lease()?;
         match connection.create_network(request).await.map_err(|error| self.error(error)) {
             Ok(_) => Ok(()),
@@ -130,6 +130,7 @@ impl Engine {
             };
             match self
                 .connect()
+                .await
                 .map_err(EngineError::into_provider)?
                 .remove_network(&id)
                 .await

@@ -62,7 +62,7 @@ impl Engine {
             labels: Some(labels),
             ..VolumeCreateRequest::default()
         };
-        self.connect()?.create_volume(request).await.map_err(|error| self.error(error))?;
+        self.connect().await?.create_volume(request).await.map_err(|error| self.error(error))?;
         // The API does not specify the answer for a volume that already exists, so this reads it again.
         let there = self.volume(name).await?;
         there.ok_or_else(|| EngineError::Silent(format!("the new volume {name} is gone again")))
@@ -70,7 +70,7 @@ impl Engine {
 
     pub(crate) async fn remove_volume_named(&self, name: &str) -> Result<(), EngineError> {
         let options = None::<bollard::query_parameters::RemoveVolumeOptions>;
-        match self.connect()?.remove_volume(name, options).await.map_err(|error| self.error(error)) {
+        match self.connect().await?.remove_volume(name, options).await.map_err(|error| self.error(error)) {
             Err(EngineError::Answered(404, _)) => Ok(()),
             done => done,
         }
