@@ -46,6 +46,15 @@ impl Recover {
             false => "from the file: this machine does not know the committed revision",
         };
         writeln!(console.out(), "using revision {}, {known}", spec.revision.short())?;
+        if let Some(member) = &self.force_new_cluster {
+            writeln!(
+                console.out(),
+                "--force-new-cluster can lose the last confirmed change of the Swarm, such as a service update, a new secret or a \
+                 `kitc apply`: if Docker on {member} was killed or lost power, its Raft log does not mark that change as committed. \
+                 Changes that never reached {member} are lost too.\n\
+                 After the recovery, check your last changes with `docker service ls` and `kitc history`, and repeat missing ones."
+            )?;
+        }
         let name = operator.backend.cluster();
         confirm::confirm(console, &format!("Recover the managers of {name}?"), self.yes)?;
         let recovery = Recovery { force_new_cluster: self.force_new_cluster.as_deref().map(Address::from), tunnel };

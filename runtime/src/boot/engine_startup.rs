@@ -317,6 +317,16 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn forced_new_cluster_without_raft_state_is_refused() {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+        let mut first_manager = Machine { force_new_cluster: true, ..machine(&paths, &services) };
+        let error = first_manager.decide_join(&mut true).await.unwrap_err();
+        assert!(error.message.ends_with("so the new Swarm would be empty"), "{error}");
+        assert!(services.asked().is_empty());
+    }
+
+    #[tokio::test]
     async fn socket_without_listener_means_no_engine() {
         let directory = tempfile::tempdir().unwrap();
         let (paths, services) =

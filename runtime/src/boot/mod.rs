@@ -374,6 +374,9 @@ impl Machine<'_> {
             mounted.report(&disk.serial, &mut self.steps);
             found = self.state_volume.observe()?;
         }
+        if self.force_new_cluster {
+            self.check_raft_state()?;
+        }
         if let BootStep::DiscardSwarm(record) = boot(&self.document, &found) {
             if std::mem::take(runs) {
                 self.stop_engine().await?;

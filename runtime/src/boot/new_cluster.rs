@@ -37,6 +37,19 @@ impl Machine<'_> {
         self.engine.swarm_pin().await.is_ok()
     }
 
+    /// Checks that the volume has a manager's Raft log. Without one, `--force-new-cluster` succeeds too, and creates an empty Swarm.
+    pub(super) fn check_raft_state(&self) -> Result<(), OperatorError> {
+        let state = &self.paths.state;
+        let unreadable = |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, error.to_string());
+        let is_manager = node_on_disk(state).map_err(unreadable)?.is_some_and(|node| node.is_manager);
+        if is_manager && committed_on_disk(state).map_err(unreadable)?.is_some_and(|index| index > 0) {
+            return Ok(());
+        }
+        let why = format!("{} has no Raft state of a manager, so the new Swarm would be empty", state.display());
+        Err(OperatorError::new(codes::NOT_IN_SWARM, why)
+            .with_help("the Swarm was not started again; `kitc recover` names the manager with the newest state"))
+    }
+
     /// Renames the file in which Docker records that its node was in a Swarm. Docker must not run. The Raft state and the node's key stay.
     pub(super) fn forget_docker_state(&self) -> Result<(), OperatorError> {
         let path = self.paths.state.join(DOCKER_STATE);
