@@ -54,6 +54,10 @@ pub(crate) struct Boot {
     #[arg(long, hide = true, conflicts_with = "supervise")]
     state: bool,
 
+    /// Print the error of the last boot as JSON, for `kitc apply`
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    last_error: bool,
+
     /// Restart the Swarm from the Raft state on the volume, as its only manager, for `kitc recover --force-new-cluster`
     #[arg(long, hide = true, conflicts_with = "supervise")]
     force_new_cluster: bool,
@@ -97,6 +101,10 @@ impl Boot {
         }
         if self.rebalance {
             match block_on(async { Ok(kit_runtime::report_rebalance(&paths).await?) })? {}
+        }
+        if self.last_error {
+            writeln!(console.out(), "{}", serde_json::json!(kit_runtime::last_boot_error(&paths)))?;
+            return Ok(Exit::Fine);
         }
         if self.state {
             let state = block_on(async { Ok(kit_runtime::manager_state(&paths).await?) })?;

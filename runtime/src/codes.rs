@@ -63,6 +63,7 @@ codes! {
     NOT_IN_SWARM = "KIT8046", "the machine cannot join the Swarm";
     TICKET_REFUSED = "KIT8047", "join ticket refused";
     SETUP_FAILED = "KIT8048", "setup script failed";
+    DATA_NOT_ON_VOLUME = "KIT8049", "Docker's data is not on the member's volume";
 }
 
 /// Returns the static code with this text.

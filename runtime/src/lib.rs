@@ -46,7 +46,9 @@ pub use backends::{
     backend_of, backend_of_provider, check_provider, create_backend, directory_of, find_backend, find_simulated,
     has_hosts, has_other_hosts, is_simulated,
 };
-pub use boot::{BootPaths, Booted, CONTROLLER_LISTENS, boot_machine, manager_state, report_rebalance, run_service};
+pub use boot::{
+    BootPaths, Booted, CONTROLLER_LISTENS, boot_machine, last_boot_error, manager_state, report_rebalance, run_service,
+};
 pub use clock::{Clock, SystemClock, boot_id};
 pub use cluster_key::{key_of, new_key, store_key};
 pub use codes::{CODES, ErrorPage, code_of};

@@ -114,6 +114,8 @@ pub enum BootStage {
     Setup,
     /// The `setup` script succeeded.
     SetupDone,
+    /// The boot continues despite this problem.
+    Warning(String),
     /// The boot failed with this error, and is repeated.
     Failed(String),
 }

@@ -9,8 +9,8 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
 use super::{ENGINE_TIMEOUT, Machine, POLL_INTERVAL};
+use crate::codes;
 use crate::error::OperatorError;
-use crate::{atomic_file, codes};
 
 /// Timeout for a running Docker to return its labels. A busy one answers later, and must not be stopped with its containers.
 const BUSY_TIMEOUT: Duration = Duration::from_secs(30);
@@ -93,11 +93,7 @@ impl Machine<'_> {
     /// Starts Docker with the labels of this member, and checks them. Otherwise, a Docker with another configuration could join the Swarm.
     pub(super) async fn start_engine(&mut self) -> Result<(), OperatorError> {
         let config = EngineConfig::at(&self.paths.engine_config);
-        if self.document.has_volume
-            && let Err(why) = self.move_containerd(&config).await
-        {
-            self.steps.warn("boot-containerd", format!("images and containers stay on the root disk: {why}"));
-        }
+        self.move_containerd().await;
         if config.add_labels(&self.document)? {
             self.steps.did("boot-labels", "added the labels of this member to Docker's configuration".to_owned());
         } else {
@@ -139,24 +135,6 @@ impl Machine<'_> {
         self.steps.did("boot-engine", "started Docker".to_owned());
         Ok(())
     }
-}
-
-impl Machine<'_> {
-    /// Moves containerd's data to the volume. New installations of Docker 29 store images and container layers there. If Docker ran before on this
-    /// machine, the data stays where it is.
-    async fn move_containerd(&mut self, config: &EngineConfig) -> Result<(), String> {
-        let moved = self.paths.document.with_file_name("containerd-on-volume");
-        if !moved.exists() {
-            if config.has_labels(&self.document).map_err(|error| error.message)? {
-                return Ok(());
-            }
-            atomic_file::replace(&moved, b"").map_err(|error| format!("{}: {error}", moved.display()))?;
-        }
-        if self.services.move_containerd(&self.paths.state.join("kit/containerd")).await? {
-            self.steps.did("boot-containerd", "moved images and containers to the volume".to_owned());
-        }
-        Ok(())
-    }
 
     /// Returns an error if Docker uses nftables: overlay networks need iptables, and dockerd does not start with nftables once it is in a Swarm
     /// (Docker's documentation of version 29, "Docker with nftables").
@@ -175,11 +153,15 @@ impl Machine<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::os::unix::fs::symlink;
     use std::path::Path;
     use std::sync::{Arc, Mutex};
 
     use async_trait::async_trait;
-    use kit_model::{BootDocument, Generation};
+    use kit_graph::{Script, Value};
+    use kit_model::{BootDocument, BootReport, Generation};
+    use kit_planner::SwarmEntry;
     use kit_swarm::EngineService;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::UnixListener;
@@ -231,6 +213,16 @@ mod tests {
             Ok(None)
         }
 
+        fn let_engine_start(&self) -> Result<(), String> {
+            self.asked.lock().unwrap().push("setup");
+            Ok(())
+        }
+
+        async fn move_containerd(&self, _: &Path) -> Result<bool, String> {
+            self.asked.lock().unwrap().push("move containerd");
+            Ok(true)
+        }
+
         fn engine_log(&self) -> &'static str {
             "a log"
         }
@@ -269,7 +261,12 @@ mod tests {
     }
 
     /// Starts a Docker Engine that does not answer the first `silent` requests, and then returns these labels.
-    fn engine_at(socket: &Path, mut silent: usize, labels: &'static str) {
+    fn engine_at(socket: &Path, silent: usize, labels: &str) {
+        engine_with_info(socket, silent, format!(r#""Labels":[{labels}]"#));
+    }
+
+    /// The same with these fields of `docker info`.
+    fn engine_with_info(socket: &Path, mut silent: usize, info: String) {
         let listener = UnixListener::bind(socket).unwrap();
         tokio::spawn(async move {
             let mut kept = Vec::new();
@@ -285,7 +282,7 @@ mod tests {
                     kept.push(stream);
                     continue;
                 }
-                let body = format!(r#"{{"ApiVersion":"1.52","Labels":[{labels}]}}"#);
+                let body = format!(r#"{{"ApiVersion":"1.52",{info}}}"#);
                 let head = "HTTP/1.1 200 x\r\nContent-Type: application/json\r\nConnection: close\r\n";
                 let _ =
                     stream.write_all(format!("{head}Content-Length: {}\r\n\r\n{body}", body.len()).as_bytes()).await;
@@ -355,5 +352,80 @@ mod tests {
                 assert_eq!(services.asked(), ["start", "stop"], "it is stopped again");
             }
         }
+    }
+
+    fn machine_with_volume<'a>(paths: &'a BootPaths, services: &WrittenDown) -> Machine<'a> {
+        fs::create_dir_all(&paths.state).unwrap();
+        Machine { document: BootDocument { has_volume: true, ..document() }, ..machine(paths, services) }
+    }
+
+    #[tokio::test]
+    async fn containerd_is_on_the_volume_before_the_setup_of_the_ec2_template() {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+        let text = include_str!("../../../examples/swarm-aws.kit").split(r#"""""#).nth(1).unwrap();
+        let script = Value::Script(Box::new(Script { text: text.to_owned(), variables: Default::default() }));
+        fs::write(directory.path().join("setup.json"), serde_json::to_vec(&script).unwrap()).unwrap();
+        // The script finds a Docker, and no package manager.
+        for program in ["sh", "dockerd"] {
+            symlink("/bin/sh", directory.path().join(program)).unwrap();
+        }
+        let mut machine = machine_with_volume(&paths, &services);
+        machine.claim_volume(&BootReport::CanRejoin, None).await.unwrap();
+        machine.set_up(&[("PATH", directory.path().display().to_string())]).await.unwrap();
+        assert_eq!(services.asked(), ["move containerd", "setup", "stop"]);
+        // A reboot mounts the directory again.
+        engine_at(&paths.socket, 0, OURS);
+        machine.claim_volume(&BootReport::CanRejoin, None).await.unwrap();
+        machine.start_engine().await.unwrap();
+        assert_eq!(services.asked(), ["move containerd", "start"]);
+    }
+
+    #[tokio::test]
+    async fn containerd_stays_in_place_on_a_machine_that_booted_before() {
+        let directory = tempfile::tempdir().unwrap();
+        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+        // Its daemon.json was rewritten, and has no labels.
+        fs::write(directory.path().join(super::super::HOST_KEYS_SETTLED), "").unwrap();
+        engine_at(&paths.socket, 0, OURS);
+        let mut machine = machine_with_volume(&paths, &services);
+        machine.claim_volume(&BootReport::CanRejoin, None).await.unwrap();
+        machine.start_engine().await.unwrap();
+        assert_eq!(services.asked(), ["start"]);
+    }
+
+    #[tokio::test]
+    async fn data_root_outside_the_volume_stops_only_a_docker_that_is_no_node() {
+        for (root, node_state, is_stopped) in
+            [("data", "inactive", false), ("", "inactive", true), ("", "pending", false)]
+        {
+            let directory = tempfile::tempdir().unwrap();
+            let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+            let root = directory.path().join(root).display().to_string();
+            let info = format!(r#""DockerRootDir":"{root}","Swarm":{{"LocalNodeState":"{node_state}"}}"#);
+            engine_with_info(&paths.socket, 0, info);
+            let error = machine_with_volume(&paths, &services).check_storage(&SwarmEntry::Init).await.err();
+            assert_eq!(error.is_some_and(|error| error.message.contains(&root)), is_stopped, "{root} {node_state}");
+            assert_eq!(services.asked() == ["stop"], is_stopped);
+        }
+    }
+
+    #[tokio::test]
+    async fn images_outside_the_volume_stop_a_new_node_but_not_a_returning_one() {
+        // This process stands in for containerd, with its data on another file system.
+        let (directory, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
+        fs::create_dir(root.path().join("io.containerd.metadata.v1.bolt")).unwrap();
+        let _database = fs::File::create(root.path().join("io.containerd.metadata.v1.bolt/meta.db")).unwrap();
+        let socket = directory.path().join("containerd.sock");
+        let _containerd = UnixListener::bind(&socket).unwrap();
+        let (paths, services) = (BootPaths::in_directory(directory.path()), WrittenDown::default());
+        let store = r#""DriverStatus":[["driver-type","io.containerd.snapshotter.v1"]]"#;
+        let info = format!(r#""DockerRootDir":{:?},"Containerd":{{"Address":{socket:?}}},{store}"#, paths.state);
+        engine_with_info(&paths.socket, 0, info);
+        let mut machine = machine_with_volume(&paths, &services);
+        machine.check_storage(&SwarmEntry::As("n".into())).await.unwrap();
+        let error = machine.check_storage(&SwarmEntry::Join).await.unwrap_err();
+        assert!(error.message.contains(root.path().to_str().unwrap()), "{error}");
+        assert_eq!(services.asked(), ["stop"]);
     }
 }

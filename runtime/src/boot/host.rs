@@ -13,9 +13,10 @@ use rustix::process::{FlockType, fcntl_getlk};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::engine_config::EngineConfig;
+use super::last_boot::last_boot;
 use super::state_volume::{RECORD, StateVolume};
 use super::{BOOT, BootPaths, CONTROLLER, POLL_INTERVAL, boot_service, secrets, setup};
-use crate::event_log::{EVENTS, EventRecord};
+use crate::event_log::EVENTS;
 use crate::file_lock::FileLock;
 use crate::machine::REVISION;
 use crate::services::Storage;
@@ -155,9 +156,7 @@ impl Installation<'_> {
 
     /// Returns the error of the last boot, or that Docker does not answer.
     pub(crate) async fn problem(&self) -> Option<HostProblem> {
-        let events = fs::read_to_string(self.file(EVENTS)).unwrap_or_default();
-        let mut events = events.lines().rev().filter_map(|line| serde_json::from_str::<EventRecord>(line).ok());
-        let last = events.find(|event| matches!(event.report.kind.as_str(), "booted" | "boot-failed"))?;
+        let last = last_boot(self.paths)?;
         if last.report.kind == "boot-failed" {
             return Some(HostProblem::BootFailed(last.report.message));
         }

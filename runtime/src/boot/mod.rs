@@ -3,9 +3,11 @@
 mod disk;
 mod engine_config;
 mod engine_startup;
+mod engine_storage;
 mod host;
 mod host_keys;
 mod join;
+mod last_boot;
 mod new_cluster;
 pub(crate) mod own_address;
 mod rebalance;
@@ -37,6 +39,7 @@ use disk::Disk;
 pub(crate) use host::{HOST_RECORD, Installation};
 use host_keys::HostKeys;
 use join::{JoinAttempts, JoinOutcome};
+pub use last_boot::last_boot_error;
 pub use new_cluster::manager_state;
 pub use rebalance::report_rebalance;
 pub use service::run_service;
@@ -78,6 +81,9 @@ const USER_DATA: &str = "start";
 
 /// Kind of events about SSH host keys.
 const HOST_KEYS: &str = "boot-host-keys";
+
+/// File in the directory of the boot document. Once it exists, the machine's SSH host keys count, and no longer those on the volume.
+const HOST_KEYS_SETTLED: &str = "host-keys-settled";
 
 /// Lock file in the directory of the boot document: systemd, user data and a person may each start a boot.
 const LOCK: &str = "boot.lock";
@@ -273,6 +279,7 @@ impl Machine<'_> {
             }
             return Err(error);
         }
+        self.check_storage(&entry).await?;
         if let SwarmEntry::Init | SwarmEntry::Join = entry {
             self.check_firewall().await?;
         }
@@ -326,6 +333,8 @@ impl Machine<'_> {
             };
             self.steps.is("boot-identity", what);
         }
+        // Before the host keys, which show that the machine has booted.
+        self.plan_containerd_directory()?;
         if self.document.has_volume {
             self.settle_host_keys().await;
         }
@@ -489,8 +498,7 @@ impl Machine<'_> {
 
     async fn try_host_keys(&mut self) -> Result<(), String> {
         let keys = HostKeys { ssh: &self.paths.ssh, volume: &self.paths.state };
-        // On the machine's root disk. Once it exists, the machine's keys count, and no longer those on the volume.
-        let settled = self.paths.document.with_file_name("host-keys-settled");
+        let settled = self.paths.document.with_file_name(HOST_KEYS_SETTLED);
         let is_new = !settled.exists();
         if is_new && keys.take_over().map_err(|error| error.to_string())? {
             self.services.renew_ssh().await?;

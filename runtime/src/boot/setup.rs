@@ -63,6 +63,7 @@ impl Machine<'_> {
         // The script may install Docker, which starts at once. The volume and the labels must be ready.
         let has_engine = self.document.data.is_none();
         if has_engine {
+            self.move_containerd().await;
             EngineConfig::at(&self.paths.engine_config).add_labels(&self.document)?;
             self.services.let_engine_start().map_err(|why| failed(&why))?;
         }

@@ -217,6 +217,7 @@ impl JoinWorker {
             BootReport::Rebalance(_) => "the provider recommends replacing this spot instance".to_owned(),
             BootReport::Stage(_, BootStage::Setup) => "the setup script is running".to_owned(),
             BootReport::Stage(_, BootStage::SetupDone) => "the setup script succeeded".to_owned(),
+            BootReport::Stage(_, BootStage::Warning(why)) => why.clone(),
             BootReport::Stage(_, BootStage::Failed(why)) => format!("boot failed, and is repeated: {why}"),
         };
         let is_service = matches!(found, BootReport::Service(_));
@@ -569,6 +570,9 @@ fn presentable(found: BootReport) -> BootReport {
         BootReport::DockerFails(why) => BootReport::DockerFails(plain(why)),
         BootReport::Service(report) => {
             BootReport::Service(ServiceReport { failure: report.failure.map(plain), ..report })
+        }
+        BootReport::Stage(generation, BootStage::Warning(why)) => {
+            BootReport::Stage(generation, BootStage::Warning(plain(why)))
         }
         BootReport::Stage(generation, BootStage::Failed(why)) => {
             BootReport::Stage(generation, BootStage::Failed(plain(why)))

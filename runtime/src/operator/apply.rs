@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use kit_graph::{Graph, Instance};
 use kit_model::{
-    Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid, Commit, ErrorClass,
-    Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, Spec, Step, Volume, VolumeSource,
+    Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid, Commit, Condition,
+    ErrorClass, Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, Spec, Step, Volume, VolumeSource,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
 use kit_swarm::failpoints::{Point, fail_point};
@@ -21,10 +21,13 @@ use super::author::author;
 use super::change::Changed;
 use super::follow::targets_of;
 use super::{Operator, Progress, Reached};
-use crate::codes;
 use crate::controller::spec_of;
 use crate::error::OperatorError;
 use crate::request_log::logged;
+use crate::{codes, has_hosts};
+
+/// Interval at which the first manager is asked for the error of its boot.
+const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// Result of the creation.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -70,6 +73,7 @@ impl Operator {
         let mut waits_for = String::new();
         let mut given = false;
         let mut first = true;
+        let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
         let mut attempts = RetryTracker::default();
         loop {
             match self.list(&uid, Some(&revision.spec)).await {
@@ -100,6 +104,11 @@ impl Operator {
                     }
                     if plan.steps.is_empty() {
                         waits_for = first_condition(&plan, &inventory).unwrap_or(waits_for);
+                        if Instant::now() >= next_boot_check && !has_hosts(&revision.spec.provider.kind) {
+                            boot_error = self.first_boot_error(&plan).await;
+                            next_boot_check = Instant::now() + BOOT_CHECK_EVERY;
+                        }
+                        waits_for = boot_error.clone().unwrap_or(waits_for);
                     }
                     if !sends {
                         progress.waiting(done.min(total), total, &self.translate(&waits_for));
@@ -120,10 +129,24 @@ impl Operator {
                     timeout.as_secs()
                 );
                 return Err(OperatorError::new(codes::NOT_FORMED, format!("{message}; waiting for {waits_for}"))
-                    .with_help("run the same command again to continue"));
+                    .with_help(if self.backend.is_provider_api_only() {
+                        "run the same command again to continue; if the first manager runs, its console output and its \
+                         `journalctl -u kit-boot` show the errors of its boot"
+                    } else {
+                        "run the same command again to continue"
+                    }));
             }
             sleep(self.backend.poll_interval()).await;
         }
+    }
+
+    /// Asks the running machine of the first manager for the error of its boot. It has no leader to report that to.
+    async fn first_boot_error(&self, plan: &Plan) -> Option<String> {
+        let joining = plan.blocked.iter().find(|blocked| matches!(blocked.reason, Condition::Joining { .. }))?;
+        let address = joining.address.as_ref()?;
+        let answer = timeout(BOOT_CHECK_EVERY, self.backend.run_kitc(address, &["boot", "--last-error"])).await;
+        let why = serde_json::from_slice::<Option<String>>(&answer.ok()?.ok()?).ok()??;
+        Some(format!("{address}: {}", Condition::BootFailed { why }))
     }
 
     /// Returns the error of an operator that found no cluster to change, when another one created it first, as `revision`.

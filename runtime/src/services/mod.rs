@@ -70,8 +70,8 @@ pub(crate) trait Services: EngineService {
         Ok(())
     }
 
-    /// Moves containerd's data to `on_volume`. Returns false if it is there already, or if Docker runs its own containerd with its data in Docker's
-    /// directory.
+    /// Moves containerd's data to `on_volume`. Returns false if it is there already, or if this machine does not
+    /// need that.
     async fn move_containerd(&self, _on_volume: &Path) -> Result<bool, String> {
         Ok(false)
     }

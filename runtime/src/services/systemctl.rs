@@ -182,14 +182,21 @@ impl Services for Systemctl {
         let state = self.output_of("show", &["-p", "LoadState", CONTAINERD]).await?;
         let data = Path::new(CONTAINERD_DATA);
         let is_moved = is_mounted(data).map_err(|error| error.to_string())?;
-        if state.trim() != "LoadState=loaded" || is_moved {
+        // Without the unit, `setup` may still install containerd. Data in the directory then belongs to another program.
+        let has_unit = state.trim() == "LoadState=loaded";
+        let has_data = fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some());
+        if is_moved || (has_data && !has_unit) {
             return Ok(false);
         }
-        self.run("stop", &[CONTAINERD]).await?;
+        if has_unit {
+            self.run("stop", &[CONTAINERD]).await?;
+        }
         let made = fs::create_dir_all(on_volume).and_then(|()| fs::create_dir_all(data));
         let moved = made.and_then(|()| mount_bind(on_volume, data).map_err(io::Error::from));
         // Containerd is started even after an error, because other programs may need it.
-        self.run("start", &[CONTAINERD]).await?;
+        if has_unit {
+            self.run("start", &[CONTAINERD]).await?;
+        }
         moved.map_err(|error| format!("cannot mount {} at {CONTAINERD_DATA}: {error}", on_volume.display()))?;
         Ok(true)
     }

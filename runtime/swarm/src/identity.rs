@@ -1,5 +1,6 @@
 //! Identity of the machine on which a Docker Engine runs, and the clusters in its Swarm.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use kit_model::{Address, ClusterUid, Generation, StoreError};
@@ -23,6 +24,17 @@ pub struct Identity {
     pub firewall: Option<String>,
 }
 
+/// Places where a Docker Engine stores its data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EngineStorage {
+    /// Its data directory, with the Swarm state and Docker's volumes.
+    pub root: PathBuf,
+    /// True if containerd stores the images and the layers of containers, as in new installations of Docker 29.
+    pub has_containerd_store: bool,
+    /// Socket of containerd. None before Docker 27.
+    pub containerd: Option<PathBuf>,
+}
+
 impl Engine {
     /// Returns the identity of the machine.
     ///
@@ -41,6 +53,21 @@ impl Engine {
             generation: label(GENERATION_LABEL).and_then(|text| text.parse().ok()).map(Generation),
             is_manager: info.swarm.is_some_and(|swarm| swarm.control_available == Some(true)),
             firewall: info.firewall_backend.and_then(|firewall| firewall.driver),
+        })
+    }
+
+    /// Returns the places where Docker stores its data.
+    ///
+    /// # Errors
+    /// If Docker does not answer.
+    pub async fn storage(&self, timeout: Duration) -> Result<EngineStorage, EngineError> {
+        let info = self.send_request(timeout, async |docker| docker.info().await).await?;
+        let no_root = || EngineError::Silent("Docker did not return its data directory".to_owned());
+        let mut driver_status = info.driver_status.iter().flatten().flatten();
+        Ok(EngineStorage {
+            root: info.docker_root_dir.ok_or_else(no_root)?.into(),
+            has_containerd_store: driver_status.any(|value| value.starts_with("io.containerd.snapshotter")),
+            containerd: info.containerd.and_then(|containerd| containerd.address).map(PathBuf::from),
         })
     }
 

@@ -15,7 +15,7 @@ mod raft_log;
 mod store;
 
 pub use engine::{DEFAULT_SOCKET, Engine, EngineError, Refusal, SocketError, engine_socket};
-pub use identity::Identity;
+pub use identity::{EngineStorage, Identity};
 pub use local_engine::{EngineService, ServiceCommands, run_command};
 pub use manager::ManagerEngine;
 pub use membership::SwarmMembership;
