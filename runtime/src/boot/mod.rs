@@ -348,12 +348,13 @@ impl Machine<'_> {
             Some(_) => Storage::Service,
             None => Storage::Docker,
         };
-        let kept = self.services.install_boot_service(&boot_service(self.paths), storage).await.map_err(|why| {
-            let why = format!("cannot install {BOOT}.service: {why}");
-            OperatorError::new(codes::ENGINE_NOT_STARTED, why)
-        })?;
+        let has_changed =
+            self.services.install_boot_service(&boot_service(self.paths), storage).await.map_err(|why| {
+                let why = format!("cannot install {BOOT}.service: {why}");
+                OperatorError::new(codes::ENGINE_NOT_STARTED, why)
+            })?;
         let what = format!("{BOOT}.service boots this machine");
-        match kept {
+        match has_changed {
             Some(true) => self.steps.did("boot-units", what),
             Some(false) => self.steps.is("boot-units", what),
             None => {}

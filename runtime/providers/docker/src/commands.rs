@@ -50,13 +50,13 @@ impl DockerProvider {
             cmd: Some(command.to_vec()),
             ..CreateExecOptions::default()
         };
-        let made = engine
+        let exec = engine
             .connect()
             .await?
             .create_exec(machine.as_str(), options)
             .await
             .map_err(|error| engine.error(error))?;
-        let started = engine.connect().await?.start_exec(&made.id, None).await.map_err(|error| engine.error(error))?;
+        let started = engine.connect().await?.start_exec(&exec.id, None).await.map_err(|error| engine.error(error))?;
         let (mut printed, mut error_output) = (Vec::new(), Vec::new());
         if let StartExecResults::Attached { mut output, input: mut stdin } = started {
             if let Some(file) = input {
@@ -74,7 +74,7 @@ impl DockerProvider {
                 }
             }
         }
-        let ended = engine.connect().await?.inspect_exec(&made.id).await.map_err(|error| engine.error(error))?;
+        let ended = engine.connect().await?.inspect_exec(&exec.id).await.map_err(|error| engine.error(error))?;
         if ended.exit_code == Some(0) {
             return Ok(Ok(printed));
         }

@@ -140,8 +140,8 @@ impl Engine {
 
     /// Returns the container with this name or ID.
     pub(crate) async fn container(&self, name: &str) -> Result<Option<ContainerInspectResponse>, EngineError> {
-        let asked = self.connect().await?.inspect_container(name, None::<InspectContainerOptions>).await;
-        found(asked.map_err(|error| self.error(error)))
+        let answer = self.connect().await?.inspect_container(name, None::<InspectContainerOptions>).await;
+        found(answer.map_err(|error| self.error(error)))
     }
 }
 

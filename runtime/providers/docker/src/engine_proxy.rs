@@ -169,9 +169,9 @@ async fn carrier(provider: &DockerProvider, machine: &MachineId) -> Result<Proxy
         cmd: Some(CARRIER.to_vec()),
         ..CreateExecOptions::default()
     };
-    let made =
+    let exec =
         engine.connect().await?.create_exec(machine.as_str(), options).await.map_err(|error| engine.error(error))?;
-    match engine.connect().await?.start_exec(&made.id, None).await.map_err(|error| engine.error(error))? {
+    match engine.connect().await?.start_exec(&exec.id, None).await.map_err(|error| engine.error(error))? {
         StartExecResults::Attached { output, input } => Ok((output, input)),
         StartExecResults::Detached => {
             Err(EngineError::Silent("Docker did not attach to the command in the machine".to_owned()))

@@ -313,8 +313,8 @@ impl Engine {
     /// True if a container has a file. It need not run.
     async fn has_file(&self, id: &MachineId, path: &str) -> Result<bool, EngineError> {
         let options = ContainerArchiveInfoOptionsBuilder::new().path(path).build();
-        let asked = self.connect().await?.get_container_archive_info(id.as_str(), Some(options)).await;
-        match asked.map_err(|error| self.error(error)) {
+        let answer = self.connect().await?.get_container_archive_info(id.as_str(), Some(options)).await;
+        match answer.map_err(|error| self.error(error)) {
             Ok(_) => Ok(true),
             Err(EngineError::Answered(404, _)) => Ok(false),
             Err(error) => Err(error),
