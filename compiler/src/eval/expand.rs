@@ -5,6 +5,7 @@ mod cluster;
 mod cluster_tests;
 mod requires;
 mod resource_cycles;
+mod state_size;
 
 use std::collections::BTreeSet;
 use std::hash::BuildHasherDefault;
@@ -120,6 +121,7 @@ impl<'a> Evaluator<'a> {
         }
         self.declarations(0, provider);
         self.duplicate_addresses();
+        self.check_state_size();
         for (index, module) in (0..).zip(&program.modules).filter(|(_, module)| !module.is_component) {
             self.requires(index, &module.requires, &[], None);
             if index > 0 && !module.is_std {

@@ -9,7 +9,7 @@ use kit_model::{Address, Claim, Generation, Inventory, MEMBER_LABEL, Machine, No
 ///
 /// A node belongs to the member that a manager recorded for it, at any address. Without a record, it belongs to the member of the machine
 /// that `inventory` lists at the source address of its connection. The claim of its engine can only say that the node is from an earlier
-/// machine, or name its member if no machine has that address any more.
+/// machine, or name its member after its machine is gone.
 #[must_use]
 pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
     let machines = LiveMachines::from_inventory(inventory);
@@ -69,6 +69,10 @@ impl<'a> LiveMachines<'a> {
         let Some(ip) = node.ip else { return claim.cloned() };
         let claimed = claim.and_then(|claim| self.by_identity.get(&(&claim.address, claim.generation)));
         if claimed.is_some_and(|machine| machine.ip.is_none_or(|own| own == ip)) {
+            return claim.cloned();
+        }
+        if claim.is_some() && claimed.is_none() && node.state != NodeState::Ready {
+            // Its machine is terminated, and another one may have its IP address.
             return claim.cloned();
         }
         let Some(Machine { ownership, .. }) = self.by_ip.get(&ip) else {

@@ -379,7 +379,7 @@ mod tests {
     fn node(generation: u64, voter: bool) -> Node {
         Node {
             id: "n".into(),
-            claim: None,
+            claim: Some(kit_model::Claim { address: "managers.m2".into(), generation: Generation(generation) }),
             address: Some("managers.m2".into()),
             generation: Some(Generation(generation)),
             ip: None,

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, ClusterState, ContentHash, Inventory, Machine, MachineId, MachineState, Node, NodeRole, NodeState,
-    Reachability, RevisionId, Role, ServiceReport, Spec, SwarmView, Token, Volume, VolumeState,
+    Address, Approval, ClusterState, ContentHash, Inventory, Machine, MachineId, MachineState, Node, NodeRole,
+    NodeState, Operation, OperationKind, OwnershipTags, Reachability, RevisionId, Role, ServiceReport, Spec, SwarmView,
+    Token, Volume, VolumeState,
 };
 
 /// One observation, grouped by address.
@@ -141,6 +142,11 @@ impl<'a> ObservedMember<'a> {
         self.volumes.iter().copied().max_by_key(|volume| volume.ownership.generation)
     }
 
+    /// True if one of its nodes has a vote, or is about to get one.
+    pub(crate) fn may_vote(&self) -> bool {
+        self.nodes.iter().any(|node| node.may_vote())
+    }
+
     /// True if the Swarm lists a manager that answers.
     pub(crate) fn has_healthy_voter(&self) -> bool {
         self.nodes.iter().any(|node| node.is_healthy_voter())
@@ -154,13 +160,15 @@ impl<'a> ObservedMember<'a> {
         })
     }
 
-    /// The node of `machine`. Of several, one that is ready, then one that votes.
+    /// The node of `machine`. Of several, one that is ready, then one that votes. A node without engine labels comes after one that
+    /// joins, because it may be from a former machine at the same IP address.
     pub(crate) fn node_of(&self, machine: &Machine) -> Option<&'a Node> {
-        let own = || self.nodes.iter().copied().filter(|node| node.generation == Some(machine.ownership.generation));
-        own()
-            .find(|node| node.state == NodeState::Ready)
-            .or_else(|| own().find(|node| node.manager.is_some()))
-            .or_else(|| own().next())
+        let OwnershipTags { address, generation, .. } = &machine.ownership;
+        let own = self.nodes.iter().copied().filter(|node| node.generation == Some(*generation));
+        own.min_by_key(|node| {
+            let is_doubtful = !node.claims(address) && node.state != NodeState::Down;
+            (node.state == NodeState::Down, is_doubtful, node.state != NodeState::Ready, node.manager.is_none())
+        })
     }
 
     /// The report of `machine` about its stateful service.
@@ -183,7 +191,8 @@ impl<'a> ObservedMember<'a> {
             [volume] => volume.holder().is_some_and(|holder| holder.machine == machine.id && holder.attached),
             _ => false,
         };
-        machine.state == MachineState::Running && node.state != NodeState::Ready && serves && has_own_state
+        let is_down = matches!(node.state, NodeState::Down | NodeState::Disconnected);
+        machine.state == MachineState::Running && is_down && serves && has_own_state
     }
 }
 
@@ -324,11 +333,39 @@ impl Specs {
         self.loaded.values().map(Arc::as_ref).find(|spec| spec.content_of(address) == Some(content))
     }
 
-    /// Returns the revision with the most managers for which `votes` returns true, if any has one.
-    pub(crate) fn with_voters(&self, votes: impl Fn(&Address) -> bool) -> Option<&Arc<Spec>> {
-        let count =
-            |spec: &Spec| spec.manager_group().map_or(0, |group| group.members.iter().filter(|it| votes(it)).count());
-        self.loaded.values().filter(|spec| count(spec) > 0).max_by_key(|spec| count(spec))
+    /// Returns a former revision while managers that the committed one removes may still vote. A recovery of the quorum needs them until
+    /// their demotion is committed. `swarm` is the last list of nodes, if one is known.
+    #[must_use]
+    pub fn with_removed_voters(
+        &self,
+        state: &ClusterState,
+        inventory: &Inventory,
+        swarm: Option<&SwarmView>,
+    ) -> Option<Arc<Spec>> {
+        let committed = self.get(&state.revision)?;
+        let votes = |address: &&Address| {
+            !committed.members.contains_key(*address)
+                && inventory.volume_of(address).is_some_and(|volume| volume.formed)
+                && !self.has_left(state, swarm, address)
+        };
+        let count = |spec: &Spec| spec.manager_group().map_or(0, |group| group.members.iter().filter(votes).count());
+        self.loaded.values().filter(|spec| count(spec) > 0).max_by_key(|spec| count(spec)).cloned()
+    }
+
+    /// True if the committed revision removes a manager, and it has no vote any more.
+    pub(crate) fn has_left(&self, state: &ClusterState, swarm: Option<&SwarmView>, address: &Address) -> bool {
+        if self.get(&state.revision).is_some_and(|spec| spec.members.contains_key(address)) {
+            return false;
+        }
+        // A manager is drained and terminated only after its demotion. The last leader saw the demotion itself.
+        let is_demoted = |operation: &Operation| {
+            operation.kind == OperationKind::Remove
+                && (operation.availability.is_some() || !operation.pending_termination.is_empty())
+        };
+        let mut nodes = swarm.iter().flat_map(|swarm| swarm.nodes_of(address)).peekable();
+        state.approvals.contains(&Approval::Rejoin(address.clone()))
+            || state.operations.get(address).is_some_and(is_demoted)
+            || (nodes.peek().is_some() && nodes.all(|node| node.manager.is_none()))
     }
 
     /// Returns the revisions that a plan needs and that are not loaded.

@@ -75,9 +75,6 @@ pub fn outlook(has_leader: bool, reports: &[(&Status, u64)], cluster: Option<(&S
 /// Returns why no controller is left, if the listing proves that.
 fn without_managers(spec: &Spec, inventory: &Inventory) -> Option<&'static str> {
     let managers = &spec.manager_group()?.members;
-    if managers.iter().all(|address| inventory.has_unreachable_host(address)) {
-        return Some("no host of a manager answers");
-    }
     // A manager that the revision removes may still run a controller.
     let mut machines =
         inventory.machines.iter().filter(|it| spec.leader.as_deref() == Some(it.ownership.address.group()));
@@ -86,6 +83,9 @@ fn without_managers(spec: &Spec, inventory: &Inventory) -> Option<&'static str> 
         MachineState::Unknown => !inventory.is_unreachable(&machine.id),
         _ => false,
     });
+    if !may_run && managers.iter().any(|address| inventory.has_unreachable_host(address)) {
+        return Some("no host of a manager answers and runs Kit");
+    }
     (!may_run && inventory.complete && crate::is_formed(inventory)).then_some("no manager is running")
 }
 

@@ -71,8 +71,7 @@ struct PlanInput<'a> {
     pinned_ips: OnceCell<Arc<BTreeSet<IpAddr>>>,
     /// Number of machines in each group, with requested ones.
     group_sizes: BTreeMap<&'a str, usize>,
-    /// Configuration of managers and workers without a group in the revision, once it is needed.
-    removed_managers: OnceCell<GroupSpec>,
+    /// Configuration of workers without a group in the revision, once it is needed.
     removed_workers: OnceCell<GroupSpec>,
 }
 
@@ -157,7 +156,6 @@ pub(crate) fn plan_observed(
         observed,
         voters: Voters::of(swarm),
         pinned_ips: OnceCell::new(),
-        removed_managers: OnceCell::new(),
         removed_workers: OnceCell::new(),
     };
     let mut planner = Planner::new(&input);
@@ -283,7 +281,7 @@ impl<'s> Planner<'s> {
             self.update_managers(managers);
         }
         // New managers join before old ones leave.
-        self.remove_managers();
+        self.demote_removed_voters();
     }
 
     /// Plans the next steps of all other groups, and records which groups run the revision.

@@ -12,10 +12,10 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use kit_model::Policy;
-use kit_simulator::{FAULTS, FaultKind, Run, SimulatedCluster, Simulator, shape_of};
+use kit_simulator::{FAULTS, FaultKind, InvariantViolation, Run, SimulatedCluster, Simulator, shape_of};
 
-/// Number of runs for each invariant that are reduced to the shortest schedule.
-const MAX_SHOWN: u64 = 4;
+/// Number of runs with a similar violation that are reduced to the shortest schedule.
+const MAX_SHOWN: u64 = 2;
 
 fn main() {
     let numbers: Vec<u64> = std::env::args().skip(1).filter_map(|text| text.parse().ok()).collect();
@@ -52,10 +52,10 @@ fn main() {
     let broken = broken.into_inner().expect("no panic");
     let simulators = create_simulators();
     let simulator_of = |seed: u64| shape_of(seed, &simulators).expect("a cluster");
-    let mut shown: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut shown: BTreeMap<String, u64> = BTreeMap::new();
     for (seed, run) in &broken {
         let violation = run.violation.as_ref().expect("a breach");
-        let count = shown.entry(violation.invariant).or_default();
+        let count = shown.entry(kind_of(violation)).or_default();
         *count += 1;
         if *count <= MAX_SHOWN {
             let shortest = simulator_of(*seed).shortest(run, 0);
@@ -69,5 +69,11 @@ fn main() {
             }
         }
     }
-    println!("{runs} runs in {seconds} s, {} with a broken invariant {shown:?}", broken.len());
+    println!("{runs} runs in {seconds} s, {} with a broken invariant {shown:#?}", broken.len());
+}
+
+/// Returns the invariant and the start of its message, without numbers, IDs and members.
+fn kind_of(violation: &InvariantViolation) -> String {
+    let words = violation.what.split(' ').filter(|word| !word.contains(|it: char| it.is_ascii_digit()));
+    format!("{} {}", violation.invariant, words.take(16).collect::<Vec<_>>().join(" "))
 }

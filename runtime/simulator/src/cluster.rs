@@ -81,11 +81,13 @@ pub(crate) struct ClusterChanges {
     pub(crate) pinned: Option<IpAddr>,
     /// Number of changes of the number of managers.
     pub(crate) resize: u32,
+    /// True while the groups with a count have other names.
+    pub(crate) is_renamed: bool,
 }
 
 impl ClusterChanges {
     /// The original cluster.
-    pub(crate) const FIRST: Self = Self { image: 0, scale: 0, resize: 0, pinned: None };
+    pub(crate) const FIRST: Self = Self { image: 0, scale: 0, resize: 0, pinned: None, is_renamed: false };
 }
 
 impl SimulatedCluster {
@@ -112,8 +114,9 @@ impl SimulatedCluster {
         if machines <= MAX_WATCHED {
             watched.extend(cluster.others());
             // Members and slots that an operator adds later.
-            let larger = cluster.edition(ClusterChanges { scale: 1, ..ClusterChanges::FIRST });
-            let slots = larger.groups.values().filter(|group| group.members.is_empty());
+            let larger = [false, true]
+                .map(|is_renamed| cluster.edition(ClusterChanges { scale: 1, is_renamed, ..ClusterChanges::FIRST }));
+            let slots = larger.iter().flat_map(|spec| spec.groups.values()).filter(|group| group.members.is_empty());
             let added = slots.flat_map(|group| (1..=group.count).map(|slot| Address::of_slot(&group.name, slot)));
             let added: Vec<Address> = added.filter(|address| !watched.contains(address)).collect();
             watched.extend(added);
@@ -133,7 +136,8 @@ impl SimulatedCluster {
             if members > 0 { cluster.with_service(members) } else { Ok(cluster) }
         };
         let hosts = HOSTS.iter().map(|&(managers, workers)| Self::of_hosts(managers, workers));
-        SHAPES.iter().map(cluster).chain(hosts).collect()
+        let with_volumes = Self::of_size(3, 2).and_then(|cluster| cluster.with_databases(2));
+        SHAPES.iter().map(cluster).chain(hosts).chain([with_volumes]).collect()
     }
 
     /// Creates a cluster with this number of managers and workers.
@@ -200,24 +204,34 @@ impl SimulatedCluster {
     /// # Errors
     /// When it has more than [`MAX_MACHINES`].
     pub fn with_service(&self, members: u32) -> Result<Self, SimulatedClusterError> {
-        let mut graph = Graph::clone(&self.graph);
-        let Some(managers) = graph.groups.first().cloned() else { return Err(SimulatedClusterError::NoLeader) };
         let script = || Value::Script(Box::new(Script { text: "true".to_owned(), variables: Properties::new() }));
         let scripts = ["run", "health", "promote", "remove"].map(|name| (name.to_owned(), script()));
         let mut properties = Properties::from_iter(scripts);
         properties.insert("data".to_owned(), Value::String("/var/lib/store".to_owned()));
-        let members = (1..=members).map(|n| Member {
+        self.with_members("store", Instance { kind: "stateful.Member".to_owned(), properties }, 200, members)
+    }
+
+    /// Returns the same cluster with this number of workers that have a name, an IP address and a volume.
+    ///
+    /// # Errors
+    /// When it has more than [`MAX_MACHINES`].
+    pub fn with_databases(&self, members: u32) -> Result<Self, SimulatedClusterError> {
+        let role = Instance { kind: "swarm.Worker".to_owned(), properties: Properties::new() };
+        self.with_members("db", role, 150, members)
+    }
+
+    /// Adds a group whose members have volumes, and the IP addresses after 10.0.16.`host`.
+    fn with_members(&self, name: &str, role: Instance, host: u8, count: u32) -> Result<Self, SimulatedClusterError> {
+        let mut graph = Graph::clone(&self.graph);
+        let Some(managers) = graph.groups.first().cloned() else { return Err(SimulatedClusterError::NoLeader) };
+        let members = (1..=count).map(|n| Member {
             id: format!("s{n}"),
-            ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 16, 200).to_bits() + n).into()),
+            ip: Some(Ipv4Addr::from_bits(Ipv4Addr::new(10, 0, 16, host).to_bits() + n).into()),
             volume: Some(Arc::new(Properties::from_iter([("size".to_owned(), Value::String("20GiB".to_owned()))]))),
             machine: Properties::new(),
         });
-        graph.groups.push(Group {
-            name: "store".to_owned(),
-            role: Instance { kind: "stateful.Member".to_owned(), properties },
-            population: Population::Members(members.collect()),
-            ..managers
-        });
+        let population = Population::Members(members.collect());
+        graph.groups.push(Group { name: name.to_owned(), role, population, ..managers });
         graph.hash = graph.content_hash();
         Self::new(graph)
     }
@@ -308,6 +322,12 @@ impl SimulatedCluster {
             .collect()
     }
 
+    /// Members and slots that are workers of the Swarm.
+    pub(crate) fn workers(&self) -> Vec<Address> {
+        let groups = self.spec.groups.values().filter(|group| group.role == Role::Worker);
+        groups.flat_map(|group| group.addresses()).collect()
+    }
+
     /// Returns the desired state after an operator's changes.
     pub(crate) fn edition(&self, edition: ClusterChanges) -> Arc<Spec> {
         if edition == ClusterChanges::FIRST {
@@ -321,7 +341,10 @@ impl SimulatedCluster {
             }
             match &mut group.population {
                 Population::Count(count) | Population::Range { min: count, .. } => {
-                    *count = scaled(*count, edition.scale)
+                    *count = scaled(*count, edition.scale);
+                    if edition.is_renamed {
+                        group.name.push_str("_renamed");
+                    }
                 }
                 Population::Members(members) => {
                     let is_stateful = self.spec.groups.get(&group.name).is_some_and(|group| group.service.is_some());

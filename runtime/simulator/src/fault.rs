@@ -42,9 +42,17 @@ pub enum FaultKind {
     UnmanagedResource,
     ClockJump,
     FailDocker,
+    FailWorkers,
+    SlowStart,
+    Promote,
+    Demote,
+    Leave,
+    RemoveNode,
+    RewriteDaemonJson,
     Update,
     Scale,
     Pin,
+    Rename,
     Resize,
     Rollback,
     Replace,
@@ -119,9 +127,17 @@ faults! {
     UnmanagedResource "unmanaged-resource" For 120_000 "assigns the member's IP address to an unmanaged resource once it is free";
     ClockJump "clock-jump" At 0 "moves the machine's wall clock by an hour";
     FailDocker "fail-docker" For 120_000 "stops Docker on the member's machine, and on new ones";
+    FailWorkers "fail-workers" Everywhere 600_000 "terminates all workers, and stops Docker on new ones";
+    SlowStart "slow-start" Everywhere 360_000 "lets each boot in this time take that much longer";
+    Promote "promote" At 0 "makes the worker a manager, with `docker node promote`";
+    Demote "demote" At 0 "makes the manager a worker, with `docker node demote`";
+    Leave "leave" At 0 "runs `docker swarm leave --force` on the machine";
+    RemoveNode "remove-node" At 0 "removes the node, with `docker node rm --force`";
+    RewriteDaemonJson "rewrite-daemon-json" At 0 "writes Docker's daemon.json without Kit's labels";
     Update "update" Operator 0 "commits another image, which updates every machine";
     Scale "scale" Operator 0 "commits another number of workers";
     Pin "pin" Operator 0 "commits a member at the IP address of a worker without a name";
+    Rename "rename" Operator 0 "commits other names for the groups with a count, or the former ones again";
     Resize "resize" Operator 0 "commits fewer managers, or the former number again";
     Rollback "rollback" Operator 0 "commits the previous revision again";
     Replace "replace" At 0 "orders a new machine for the member, with `kitc replace`";
@@ -191,9 +207,10 @@ impl FaultKind {
         FAULTS.iter().find(|info| info.kind == self).unwrap_or(&FAULTS[0])
     }
 
-    /// True if a manager with this fault loses its Swarm state.
+    /// True if a manager with this fault loses its Swarm state or its vote.
     pub(crate) const fn loses_state(self) -> bool {
         matches!(self, Self::LoseVolume | Self::Wipe | Self::Expire | Self::StaleVoter | Self::Restore)
+            || matches!(self, Self::Demote | Self::Leave | Self::RemoveNode)
     }
 
     /// True if controllers may be unable to observe or to act while this fault lasts.

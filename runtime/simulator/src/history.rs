@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Approval, Call, ClusterState, Epoch, Generation, Inventory, MachineId, NodeId, Outcome, Policy,
-    RevisionId, Spec, SwarmView, Token, VolumeId,
+    Address, Approval, BlockedCondition, Call, ClusterState, Epoch, Generation, Inventory, MachineId, NodeId, Outcome,
+    Policy, RevisionId, Spec, SwarmView, Token, VolumeId,
 };
 
 /// Maximum number of cluster states and writes that are kept. Requests arrive at most 5 minutes late.
@@ -51,6 +51,14 @@ pub(crate) struct History {
     pub(crate) released_volumes: BTreeSet<VolumeId>,
     /// The last request for each address.
     pub(crate) repeats: BTreeMap<Address, Repeat>,
+    /// Workers that a person promoted.
+    pub(crate) promoted: BTreeSet<Address>,
+    /// Last time when a person changed who votes.
+    pub(crate) voters_changed_ms: Option<u64>,
+    /// Members that an operator allowed to join as a new node.
+    pub(crate) may_rejoin: BTreeSet<Address>,
+    /// Members and generations for which a request to reboot arrived at the provider. A recovery keeps the generation.
+    pub(crate) rebooted: BTreeSet<(Address, Generation)>,
 }
 
 /// Start of a condition, and its end if it is over.
@@ -160,6 +168,8 @@ pub(crate) enum Event<'a> {
     TransferringLeadership { member: &'a Address, view: &'a View },
     /// The status has turned out to be false, in this way.
     FalseStatus(&'a str),
+    /// The plan of a controller has a condition that concerns the space in the cluster state, or another member.
+    Waits(&'a BlockedCondition),
     /// Anything else.
     Changed,
 }
@@ -188,6 +198,10 @@ impl History {
             creations: BTreeMap::new(),
             released_volumes: BTreeSet::new(),
             repeats: BTreeMap::new(),
+            promoted: BTreeSet::new(),
+            voters_changed_ms: None,
+            may_rejoin: BTreeSet::new(),
+            rebooted: BTreeSet::new(),
         }
     }
 

@@ -46,6 +46,7 @@ pub(crate) fn random_schedule(seed: u64, cluster: &SimulatedCluster, kinds: &BTr
         7..=10 => draw.lost_answers_during_repair(),
         11..=12 => draw.partitioned_leader(),
         13 => draw.shrink_and_grow(),
+        14 => draw.change_by_hand_before_replacement(),
         _ => {}
     }
     let many = draw.random.within(u64::from(draw.faults.is_empty()), MAX_FAULTS - 1);
@@ -118,6 +119,17 @@ impl ScheduleGenerator<'_> {
         }
     }
 
+    fn worker(&mut self) -> Option<Target> {
+        self.random.pick(&self.cluster.workers()).cloned().map(Target::Address)
+    }
+
+    /// Decides if a worker instead of a manager loses its state.
+    fn is_for_worker(&mut self, kind: FaultKind) -> bool {
+        !matches!(kind, FaultKind::StaleVoter | FaultKind::Demote)
+            && !self.cluster.workers().is_empty()
+            && self.random.percent(40)
+    }
+
     /// Returns a manager that may lose its state, if a majority keeps it.
     fn replaceable_manager(&mut self) -> Option<Target> {
         let managers = self.cluster.managers();
@@ -136,8 +148,9 @@ impl ScheduleGenerator<'_> {
             FaultKind::FreezeOnSend => (2_000, 200_000),
             FaultKind::DelayCall => (5_000, 299_000),
             FaultKind::UnmanagedResource => (60_000, 300_000),
-            FaultKind::FailDocker if self.random.percent(15) => (1_200_000, 2_400_000),
-            FaultKind::FailDocker => (30_000, 400_000),
+            FaultKind::SlowStart => (60_000, 480_000),
+            FaultKind::FailDocker | FaultKind::FailWorkers if self.random.percent(15) => (1_200_000, 2_400_000),
+            FaultKind::FailDocker | FaultKind::FailWorkers => (30_000, 400_000),
             _ => (10_000, 200_000),
         };
         self.random.within(low, high)
@@ -158,6 +171,11 @@ impl ScheduleGenerator<'_> {
         let target = match kind {
             // A cluster with only one or two managers does not survive the loss of one.
             kind if kind.loses_state() && self.from == Origin::Boot => return,
+            FaultKind::Promote => match self.worker() {
+                Some(target) => Some(target),
+                None => return,
+            },
+            kind if kind.loses_state() && self.is_for_worker(kind) => self.worker(),
             kind if kind.loses_state() => match self.replaceable_manager() {
                 Some(target) => Some(target),
                 None => return,
@@ -166,6 +184,7 @@ impl ScheduleGenerator<'_> {
             FaultKind::FalseReport => Some(self.reporting_member()),
             FaultKind::Kill
             | FaultKind::Replace
+            | FaultKind::RewriteDaemonJson
             | FaultKind::Stop
             | FaultKind::FreezeMachine
             | FaultKind::Cut
@@ -217,6 +236,23 @@ impl ScheduleGenerator<'_> {
         at_ms += self.random.below(300_000);
         let back = if self.random.percent(50) { FaultKind::Resize } else { FaultKind::Rollback };
         self.add(back, None, at_ms, 0);
+    }
+
+    /// A person changes a node, and then Kit has to replace machines.
+    fn change_by_hand_before_replacement(&mut self) {
+        let at_ms = self.random.below(self.window_ms / 4);
+        let kinds = [FaultKind::Promote, FaultKind::RewriteDaemonJson, FaultKind::Leave, FaultKind::RemoveNode];
+        self.any_of(&kinds, at_ms);
+        let target = self.faults.last().and_then(|fault| fault.target.clone()).unwrap_or(Target::Leader);
+        let at_ms = at_ms + self.random.below(60_000);
+        match self.random.below(3) {
+            0 => self.add(FaultKind::Update, None, at_ms, 0),
+            1 => self.add(FaultKind::Kill, Some(target), at_ms, 0),
+            _ => {
+                self.add(FaultKind::Replace, Some(target), at_ms, 0);
+                self.one(FaultKind::Replace, at_ms);
+            }
+        }
     }
 
     /// The first manager fails while the others join, or an operator commits a change.
@@ -405,6 +441,7 @@ mod tests {
                     )
                 })
                 .filter_map(|fault| fault.target.as_ref())
+                .filter(|target| target.to_string().starts_with("managers."))
                 .collect();
             assert!(lost.len() <= 1, "{schedule:?}");
             seen.extend(schedule.iter().map(|fault| fault.kind));

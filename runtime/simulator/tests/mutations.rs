@@ -224,6 +224,7 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
     let cluster = match workers.ends_with("members of a service") {
         true => of_size(managers, 0).with_service(number(workers)).expect(text),
         false if workers.ends_with("on hosts") => SimulatedCluster::of_hosts(managers, number(workers)).expect(text),
+        false if workers.ends_with("with volumes") => of_size(managers, 0).with_databases(number(workers)).expect(text),
         false => of_size(managers, number(workers)),
     };
     let cluster = if workers.ends_with("with IP addresses") { with_ip_addresses(&cluster) } else { cluster };

@@ -112,3 +112,28 @@ fn controllers_on_hosts_do_not_speak_of_machines_and_volumes() {
         assert!(!["machine", "volume", "terminat"].iter().any(|word| line.contains(word)), "{line}");
     }
 }
+
+/// Returns a cluster of three managers with this number of groups of workers.
+fn with_groups(groups: u32, workers: u32) -> Simulator {
+    let mut graph = SimulatedCluster::of_size(3, workers).expect("a cluster").graph().clone();
+    let group = graph.groups.pop().expect("the workers");
+    graph
+        .groups
+        .extend((1..=groups).map(|n| kit_graph::Group { name: format!("tenant.t{n}.workers"), ..group.clone() }));
+    Simulator::new(SimulatedCluster::new(graph.sealed()).expect("a cluster"), Policy::default())
+}
+
+#[test]
+fn cluster_with_many_groups_converges() {
+    assert_eq!(with_groups(150, 1).violation(), None);
+}
+
+#[test]
+fn manager_is_replaced_while_all_workers_fail() {
+    let fault = |kind, text: &str| Fault::parse(kind, text).expect("a fault");
+    let faults = [fault(FaultKind::FailWorkers, "30s+10min"), fault(FaultKind::Kill, "managers.m2@7min")];
+    let run = with_groups(4, 24).run(0, &faults, 0, false);
+    assert_eq!(run.violation, None);
+    let manager = run.recoveries.iter().find(|it| it.address.as_str() == "managers.m2").expect("its recovery");
+    assert!(manager.healthy_ms.is_some_and(|healthy_ms| healthy_ms < manager.faulted_ms + 60_000), "{manager:?}");
+}

@@ -7,9 +7,12 @@ use kit_model::{
 use super::{MemberContext, Planner, StepResult};
 
 impl<'s> Planner<'s> {
-    /// True if `address` belongs to the group of managers.
+    /// True for a member of the group of managers. One that the revision removes counts only as long as it may vote; then it is removed
+    /// like a worker, and no manager waits for it.
     pub(super) fn is_manager(&self, address: &Address) -> bool {
-        self.input.spec.leader.as_deref() == Some(address.group())
+        let input = self.input;
+        input.spec.leader.as_deref() == Some(address.group())
+            && (input.spec.members.contains_key(address) || input.observed.member(address).may_vote())
     }
 
     /// Open operations of other managers.

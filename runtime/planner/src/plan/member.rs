@@ -32,6 +32,7 @@ impl<'s> Planner<'s> {
             self.check_no_vote(it)?;
         }
         let operation = self.next_state.state().operation(&it.address);
+        self.use_volume_approval(it, operation.as_ref());
         let pending = operation.iter().flat_map(|operation| &operation.pending_termination);
         let mut pending = pending.filter_map(|id| it.observed.machine(id));
         if let Some(machine) = pending.find(|machine| !machine.state.is_terminal()) {
@@ -56,7 +57,8 @@ impl<'s> Planner<'s> {
         }
         if let Err(condition) = self.may_stop(it) {
             let survived = input.reconcile_state.survived_termination(&it.address, input.now, input.policy);
-            if survived && self.transfer_leadership.is_none() && input.voters.entries() > 1 {
+            let is_outage = matches!(condition, Condition::OperatorTerminates { .. });
+            if survived && self.transfer_leadership.is_none() && !is_outage {
                 // It came back before it was terminated. An update of it waits for its turn again, and a repair is done.
                 self.next_state.operation(&it.address)?.pending_termination.remove(&machine.id);
             }
@@ -75,10 +77,23 @@ impl<'s> Planner<'s> {
         if !it.is_manager() {
             self.check_no_vote(it)?;
         }
+        // Without engine labels and without a record, only the machine's IP address tells whose node this is.
+        let is_anonymous = |node: &&Node| !node.claims(&it.address) && !node.is_recorded_as(&it.address);
+        if let Some(node) = it.observed.node_of(machine).filter(is_anonymous) {
+            return self.record_node(&it.address, node);
+        }
         self.next_state.operation(&it.address)?.pending_termination.insert(machine.id.clone());
         self.check_host_is_idle(it)?;
         self.note_stopped(it);
         self.add_step(&it.address, Action::TerminateMachine { machine: machine.id.clone() }, why)
+    }
+
+    /// Records the member or slot of a node in the Swarm.
+    pub(super) fn record_node(&mut self, address: &Address, node: &Node) -> StepResult {
+        let mut labels = BTreeMap::clone(&node.labels);
+        labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
+        let action = Action::SetLabels { node: node.id.clone(), version: node.version, labels };
+        self.add_step(address, action, "set the member of this node in the Swarm")
     }
 
     /// Terminates one of several machines. The one with the volume and a ready node stays.
@@ -410,6 +425,9 @@ impl<'s> Planner<'s> {
             // A new leader may only miss the reports.
             None if it.group.role == Role::Stateful && !has_reported => Err(service_starts(it, machine)),
             Some(operation) => {
+                if node.is_some() && operation.kind == OperationKind::Repair {
+                    self.check_mass_failure(it)?;
+                }
                 let why = match it.observed.service_on(machine).and_then(|service| service.failure.as_ref()) {
                     Some(why) => format!("its service did not become healthy within `start_timeout`: {why}"),
                     None => self.why_not_joined(it, machine),
@@ -822,6 +840,16 @@ impl<'s> Planner<'s> {
             self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
         }
         Ok(!is_former)
+    }
+
+    /// Withdraws the approval to replace a volume once the operation has created the new one, so that it never retires that one, too. Only
+    /// if a machine refuses the new volume, an approval can be meant for it.
+    fn use_volume_approval(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
+        let Some((operation, volume)) = operation.zip(it.observed.volume()) else { return };
+        let is_refused = matches!(self.input.reconcile_state.boot_report(&it.address), Some(BootReport::Refused(_)));
+        if volume.ownership.generation >= operation.generation && !is_refused {
+            self.next_state.withdraw(&Approval::ReplaceVolume(it.address.clone()));
+        }
     }
 
     /// Detaches a volume from a terminated machine. Returns true once it is free.

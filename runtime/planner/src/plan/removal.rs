@@ -1,16 +1,18 @@
 //! Members and slots that the revision no longer has: first their vote, then their tasks, machine and node. Volumes stay.
+//!
+//! Only the vote concerns the quorum. Voters are demoted one after another; everything else happens to workers.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Amount, Condition, ContentHash, GroupSpec, MEMBER_LABEL, Machine, MachineState, Node, NodeRole,
-    NodeState, OperationKind, Role,
+    Action, Address, Amount, Condition, ContentHash, GroupSpec, Machine, MachineState, Node, NodeRole, NodeState,
+    OperationKind, Role,
 };
 
 use super::{MemberContext, Planner, StepResult};
-use crate::observed::NodeHealth;
+use crate::observed::{NodeHealth, ObservedMember};
 use crate::repair::{self, RepairStep};
 
 /// Time for the tasks of a node to move, if its group no longer exists.
@@ -21,14 +23,46 @@ const DRAIN_MS: u64 = 300_000;
 const RESERVED_WHILE_REMOVING: usize = 5;
 
 impl<'s> Planner<'s> {
-    /// Removes managers, and all other nodes that still vote.
-    pub(super) fn remove_managers(&mut self) {
-        self.remove_members(true);
+    /// Demotes the voters that the revision no longer has.
+    pub(super) fn demote_removed_voters(&mut self) {
+        let input = self.input;
+        let mut voters = self.removed(|member| member.may_vote());
+        // Open operations first, the leader last. Voters that do not answer go before others, which makes the quorum safer.
+        voters.sort_by_key(|it| {
+            let is_open = input.state.operations.contains_key(&it.address);
+            (it.address == *input.me, !is_open, it.observed.has_healthy_voter())
+        });
+        for it in &voters {
+            let result = self.demote_removed(it);
+            self.report(&it.address, result);
+        }
     }
 
-    /// Removes all other members and slots, and operations that are no longer needed.
+    /// Removes members and slots without a vote, and operations that are no longer needed.
     pub(super) fn remove_workers(&mut self) {
-        self.remove_members(false);
+        let input = self.input;
+        let mut workers = self.removed(|member| !member.may_vote());
+        // Open operations first, because their number is limited. Slots go from the last one down.
+        workers.sort_by_cached_key(|it| {
+            (
+                !input.state.operations.contains_key(&it.address),
+                it.address.group().to_owned(),
+                Reverse(it.address.slot()),
+            )
+        });
+        let successor = if workers.is_empty() { None } else { self.unready_successor() };
+        for it in &workers {
+            let result = self.remove_worker(it, successor.as_ref());
+            let is_full = result == Err(Condition::TooManyOperations);
+            self.report(&it.address, result);
+            if is_full {
+                break;
+            }
+        }
+        self.end_unused_operations();
+    }
+
+    fn end_unused_operations(&mut self) {
         let input = self.input;
         for address in input.state.operations.keys() {
             let observed = input.observed.member(address);
@@ -52,32 +86,23 @@ impl<'s> Planner<'s> {
         }
     }
 
-    fn remove_members(&mut self, managers: bool) {
+    /// Returns the members and slots that the revision does not have, and that still have a machine, a node or an operation.
+    fn removed(&self, is_selected: impl Fn(&ObservedMember<'s>) -> bool) -> Vec<MemberContext<'s>> {
         let input = self.input;
-        let is_due = |address: &&Address| {
+        let exists = |address: &&Address| {
             let observed = input.observed.member(address);
-            let is_manager = observed.nodes.iter().any(|node| node.manager.is_some())
-                || input.spec.leader.as_deref() == Some(address.group());
-            let exists = observed.live().next().is_some() || !observed.nodes.is_empty();
-            is_manager == managers && (exists || input.state.operations.contains_key(*address))
+            let is_left = observed.live().next().is_some() || !observed.nodes.is_empty();
+            is_selected(observed) && (is_left || input.state.operations.contains_key(*address))
         };
-        let mut removed: Vec<&Address> = input.observed.removed.iter().copied().filter(is_due).collect();
-        // Open operations first, the leader last. Managers that do not answer go before others, which makes the quorum safer. Slots
-        // go from the last one down.
-        removed.sort_by_key(|address| {
-            let is_open = input.state.operations.contains_key(*address);
-            let answers = input.observed.member(address).has_healthy_voter();
-            (managers && *address == input.me, !is_open, answers, address.group(), Reverse(address.slot()))
-        });
-        let successor = if managers || removed.is_empty() { None } else { self.unready_successor() };
-        for address in removed {
-            let result = self.remove_member(address, managers, successor.as_ref());
-            let is_full = result == Err(Condition::TooManyOperations);
-            self.report(address, result);
-            if is_full {
-                break;
-            }
-        }
+        let context = |address: &Address| {
+            let group = input
+                .spec
+                .groups
+                .get(address.group())
+                .unwrap_or_else(|| input.removed_workers.get_or_init(group_without_spec));
+            MemberContext::new(input, group, address)
+        };
+        input.observed.removed.iter().copied().filter(exists).map(context).collect()
     }
 
     /// Returns a worker that its group's last good revision does not have, and that is not ready yet.
@@ -125,52 +150,20 @@ impl<'s> Planner<'s> {
         self.last_good(name)?.groups.get(name).filter(|_| !self.input.spec.groups.contains_key(name))
     }
 
-    /// Plans the next step of the removal of one member or slot.
-    fn remove_member(&mut self, address: &'s Address, is_manager: bool, successor: Option<&Address>) -> StepResult {
-        let input = self.input;
-        let removed = if is_manager {
-            input.removed_managers.get_or_init(|| group_without_spec(Role::Manager))
-        } else {
-            input.removed_workers.get_or_init(|| group_without_spec(Role::Worker))
-        };
-        let group = input.spec.groups.get(address.group()).unwrap_or(removed);
-        let it = MemberContext::new(input, group, address);
-        if let Err(condition) = self.has_left_service(&it) {
-            return self.keep_in_service(&it, condition);
+    /// Plans the next step of the removal of a member or slot without a vote.
+    fn remove_worker(&mut self, it: &MemberContext<'s>, successor: Option<&Address>) -> StepResult {
+        let (input, address) = (self.input, &it.address);
+        if let Err(condition) = self.has_left_service(it) {
+            return self.keep_in_service(it, condition);
         }
-        let live: Vec<&Machine> = it.observed.live().collect();
-        if let Some(unknown) = live.iter().find(|machine| machine.state == MachineState::Unknown) {
-            return repair::check_running(unknown);
-        }
-        if !input.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
-        let voter = it.observed.nodes.iter().copied().find(|node| node.manager.is_some());
-        let operation = input.state.operations.get(address);
-        let is_terminating = operation.is_some_and(|operation| !operation.pending_termination.is_empty());
-        match voter {
-            Some(voter) if voter.is_healthy_voter() => self.may_demote(&it)?,
-            None if is_terminating || !is_manager || live.is_empty() => {}
-            _ => self.may_repair(&it)?,
-        }
-        if operation.is_none() {
-            if !is_manager {
-                self.may_leave(&it, successor)?;
-            } else if voter.is_some_and(Node::is_healthy_voter) {
-                self.check_only_managers_vote()?;
-            }
+        self.check_listed(it)?;
+        if !input.state.operations.contains_key(address) {
+            self.may_leave(it, successor)?;
             self.start(address, OperationKind::Remove, &input.spec.revision, RESERVED_WHILE_REMOVING)?;
         }
-        // Of two managers, the leader demotes itself: without its Docker Engine the other one would have no majority.
-        let demotes_itself = voter.is_some() && input.voters.may_stop(address).is_err();
-        if address == input.me && !demotes_itself {
-            return Err(self.replace_leader(&it));
-        }
-        if let Some(voter) = voter {
-            return self.demote_removed(&it, voter);
-        }
+        let live: Vec<&Machine> = it.observed.live().collect();
         if !live.is_empty() {
-            return self.terminate_removed(&it, &live);
+            return self.terminate_removed(it, &live);
         }
         if it.observed.dead().is_none() {
             input.check_absence(input.reconcile_state.absence(address))?;
@@ -202,15 +195,32 @@ impl<'s> Planner<'s> {
         }
     }
 
-    fn demote_removed(&mut self, it: &MemberContext<'s>, voter: &Node) -> StepResult {
-        let address = &it.address;
+    /// Checks that the listing shows all machines of a member with their states.
+    fn check_listed(&self, it: &MemberContext<'s>) -> StepResult {
+        if let Some(unknown) = it.observed.live().find(|machine| machine.state == MachineState::Unknown) {
+            return repair::check_running(unknown);
+        }
+        if self.input.inventory.complete { Ok(()) } else { Err(Condition::PartialListing) }
+    }
+
+    /// Plans the next step of the demotion of a removed voter. The leader demotes itself, too: the Swarm then elects another one.
+    fn demote_removed(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let (input, address) = (self.input, &it.address);
+        let Some(voter) = it.observed.nodes.iter().find(|node| node.may_vote()) else { return Ok(()) };
+        self.check_listed(it)?;
+        if voter.is_healthy_voter() {
+            self.may_demote(it)?;
+            if !input.state.operations.contains_key(address) {
+                self.check_only_managers_vote()?;
+            }
+        } else {
+            self.may_repair(it)?;
+        }
+        self.start(address, OperationKind::Remove, &input.spec.revision, 0)?;
         let (node, version) = (voter.id.clone(), voter.version);
         if voter.role == NodeRole::Manager && !voter.is_recorded_as(address) {
             // The member may be added again before its node is removed, and only recorded nodes are promoted.
-            let mut labels = BTreeMap::clone(&voter.labels);
-            labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
-            let action = Action::SetLabels { node, version, labels };
-            return self.add_step(address, action, "set the member of this node in the Swarm");
+            return self.record_node(address, voter);
         }
         self.note_stopped(it);
         if voter.role == NodeRole::Worker {
@@ -250,10 +260,10 @@ impl<'s> Planner<'s> {
 }
 
 /// Returns the configuration for members of a group that no longer exists.
-fn group_without_spec(role: Role) -> GroupSpec {
+fn group_without_spec() -> GroupSpec {
     GroupSpec {
         name: String::new(),
-        role,
+        role: Role::Worker,
         machine: Arc::new(kit_graph::Instance { kind: String::new(), properties: kit_graph::Properties::new() }),
         content: ContentHash::new(""),
         count: 0,

@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, Authority, BlockedCondition, ClusterState, Condition, Effect, Epoch, Inventory,
-    Leadership, Level, Machine, MachineState, Now, Observation, Operation, OperationKind, Policy, Role, Spec, Step,
-    SwarmView, Token, short_duration,
+    Leadership, Level, Machine, MachineState, Now, Observation, OperationKind, Policy, Role, Spec, Step, SwarmView,
+    Token, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
@@ -151,11 +151,15 @@ impl Reconciler {
         };
         let inventory = match &seen.inventory {
             Some(Ok(inventory)) if inventory.complete => Arc::clone(inventory),
+            // The list of hosts stays incomplete until a person switches them on.
+            Some(Ok(inventory)) if inventory.machines.iter().any(|it| inventory.is_unreachable(&it.id)) => {
+                return Err(no_quorum());
+            }
             Some(Ok(_)) => return Err(Condition::PartialListing),
             Some(Err(failed)) => return Err(Condition::ListingFailed { why: failed.clone() }),
             None => return Err(no_quorum()),
         };
-        let spec = self.with_removed_voters(&state, &spec, &inventory).unwrap_or(spec);
+        let spec = self.specs.with_removed_voters(&state, &inventory, self.last.swarm.as_deref()).unwrap_or(spec);
         let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
         self.quorum_loss.note_absent(managers, &inventory);
         // Only the last leader knows if a manager that is being removed still votes.
@@ -179,7 +183,8 @@ impl Reconciler {
         }
         if let Some(why) = obstacle {
             self.quorum_loss.short_ms = None;
-            return Err(Condition::NeedsRecovery { why });
+            // A manager that has just joined may still complete a majority.
+            return Err(if is_uncertain { no_quorum() } else { Condition::NeedsRecovery { why } });
         }
         if is_uncertain {
             turn += UNCERTAIN_TURNS;
@@ -330,30 +335,7 @@ impl Reconciler {
 
     /// True if the revision removes a manager, and it has no vote any more.
     fn has_left(&self, state: &ClusterState, address: &Address) -> bool {
-        if self.specs.get(&state.revision).is_some_and(|spec| spec.members.contains_key(address)) {
-            return false;
-        }
-        // A manager is drained and terminated only after its demotion. The last leader saw the demotion itself.
-        let is_demoted = |operation: &Operation| {
-            operation.kind == OperationKind::Remove
-                && (operation.availability.is_some() || !operation.pending_termination.is_empty())
-        };
-        let mut nodes = self.last.swarm.iter().flat_map(|swarm| swarm.nodes_of(address)).peekable();
-        state.approvals.contains(&Approval::Rejoin(address.clone()))
-            || state.operations.get(address).is_some_and(is_demoted)
-            || (nodes.peek().is_some() && nodes.all(|node| node.manager.is_none()))
-    }
-
-    /// Returns a former revision while managers that the current one removes still vote. The quorum needs them until their demotion is
-    /// committed.
-    fn with_removed_voters(&self, state: &ClusterState, spec: &Spec, inventory: &Inventory) -> Option<Arc<Spec>> {
-        let group = spec.manager_group()?;
-        let votes = |address: &Address| {
-            !group.members.contains(address)
-                && inventory.volume_of(address).is_some_and(|volume| volume.formed)
-                && !self.has_left(state, address)
-        };
-        self.specs.with_voters(votes).cloned()
+        self.specs.has_left(state, self.last.swarm.as_deref(), address)
     }
 
     /// Returns this controller's turn if fewer managers run than a majority of the voters. Voters are the members with a formed volume,

@@ -20,3 +20,4 @@ pub use settings::{SimSettings, Span};
 
 #[cfg(feature = "file")]
 pub use file::{SimClock, SimFile, SimFileError, SimMember, SimProvider};
+pub use swarm::NodeChange;

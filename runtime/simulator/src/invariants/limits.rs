@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Authority, Availability, ClusterState, MachineId, MachineRequest, MachineState, OperationKind,
-    Role,
+    Action, Address, Authority, Availability, ClusterState, GroupSpec, MachineId, MachineRequest, MachineState, Node,
+    NodeState, OperationKind, Role,
 };
 
 use super::CheckInput;
-use crate::history::Event;
+use super::observations::view_of;
+use crate::history::{Event, SentCall};
 
 /// Time until the leader must know that a worker is down.
 const MAX_UNNOTICED_MS: u64 = 60_000;
@@ -24,10 +25,10 @@ pub(super) fn i15(input: &CheckInput<'_>) -> Result<(), String> {
         Event::Sending(sent) => match &sent.call.action {
             // I4 checks members with an IP address.
             Action::CreateMachine(request) if request.ip.is_none() => check_surplus(input, request),
-            Action::TerminateMachine { machine } => check_drained(input, &sent.call.address, machine),
+            Action::TerminateMachine { machine } => check_drained(input, sent, machine),
             _ => Ok(()),
         },
-        Event::Committed { old, new } => check_budget(input, old, new),
+        Event::Committed { old, new } => check_budget(input, old, new).and_then(|()| check_successors(input, old, new)),
         _ => Ok(()),
     }
 }
@@ -53,7 +54,8 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(),
 }
 
 /// Checks that a worker was drained before an update or its removal.
-fn check_drained(input: &CheckInput<'_>, address: &Address, machine: &MachineId) -> Result<(), String> {
+fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -> Result<(), String> {
+    let address = &sent.call.address;
     let operation = input.history.state.as_ref().and_then(|state| state.operations.get(address));
     if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove)) {
         return Ok(());
@@ -61,6 +63,11 @@ fn check_drained(input: &CheckInput<'_>, address: &Address, machine: &MachineId)
     let Some(node) = input.cloud.node_on(machine) else { return Ok(()) };
     // A worker that claims another identity may lose its tasks.
     if !node.healthy || node.impersonates || node.votes || node.tasks == 0 {
+        return Ok(());
+    }
+    // A node that the Swarm reported as down may return while the request is on its way.
+    let mut seen = view_of(input, sent).swarm.iter().flat_map(|swarm| &swarm.nodes);
+    if seen.any(|seen| seen.id == node.id && seen.state == NodeState::Down) {
         return Ok(());
     }
     let group = input.history.spec().and_then(|spec| spec.groups.get(address.group()));
@@ -108,6 +115,32 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
         }
     }
     Ok(())
+}
+
+/// Checks that the ready workers of a removed group stay while a new group has no machine yet.
+fn check_successors(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
+    let Some(spec) = input.history.specs.get(&new.revision) else { return Ok(()) };
+    let starts = |address: &Address| old.is_some_and(|old| !old.operations.contains_key(address));
+    let mut removed = new.operations.keys().filter(|it| spec.group_of(it).is_none() && starts(it)).peekable();
+    if removed.peek().is_none() {
+        return Ok(());
+    }
+    let was_created = |group: &&GroupSpec| group.addresses().any(|slot| input.history.created.contains(&slot));
+    let counted = spec.groups.values().filter(|group| group.members.is_empty() && group.count > 0);
+    let Some(successor) = counted.into_iter().find(|group| !was_created(group)) else { return Ok(()) };
+    let write = new.holder.as_ref().and_then(|holder| input.history.write(&holder.member, new.epoch));
+    let Some(swarm) = write.and_then(|write| write.view.swarm.as_ref()) else { return Ok(()) };
+    let pinned_ips = spec.pinned_ips();
+    let serves = |address: &&Address| {
+        let is_needed = |node: &Node| node.manager.is_some() || node.ip.is_some_and(|ip| pinned_ips.contains(&ip));
+        let mut live = input.cloud.live_machines_at(address);
+        live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy && !node.impersonates))
+            && swarm.nodes_of(address).any(|node| node.state == NodeState::Ready && !is_needed(node))
+    };
+    match removed.find(serves) {
+        Some(address) => Err(format!("{address} is removed before {} has a machine", successor.name)),
+        None => Ok(()),
+    }
 }
 
 pub(super) fn i16(input: &CheckInput<'_>) -> Result<(), String> {

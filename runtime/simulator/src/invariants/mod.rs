@@ -1,5 +1,6 @@
 //! Invariants of the design. They compare the state of the simulated cloud with the requests and observations of each actor.
 
+mod discard;
 mod lease;
 mod limits;
 mod observations;
@@ -15,7 +16,7 @@ use kit_sim::SimCloud;
 use crate::history::{Event, History};
 
 pub(crate) use lease::token_of;
-pub(crate) use quorum::disruption;
+pub(crate) use quorum::{disruption, may_depend_on_workers};
 
 /// Condition that must always hold.
 #[derive(Clone, Copy)]
@@ -90,9 +91,10 @@ invariants! {
     "I20" "a controller that terminates its own machine" quorum::i20;
     "I21" "the same request more than three times without an effect" limits::i21;
     "I22" "an unknown state treated as dead" observations::i22;
+    "I23" "Swarm state erased or a volume retired without an order" discard::i23;
     "I24" "a promised repair that does not start in time, or a healthy status of a cluster that is not" i24;
-    "I23" "a volume retired without an order" services::i23;
-    "I27" "a worker that votes" quorum::i27;
+    "I25" "the repair of a manager waits for workers" quorum::i25;
+    "I27" "a worker that Kit made a voter" quorum::i27;
     "I28" "a stateful service split in two, or stopped by Kit" services::i28;
 }
 

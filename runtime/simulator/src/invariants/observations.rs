@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Authority, ClusterState, Inventory, MachineId, MachineState, Node, NodeState, Operation,
-    OperationKind, Outcome,
+    Action, Address, Authority, ClusterState, Inventory, Machine, MachineId, MachineState, Node, NodeState, Operation,
+    OperationKind, Outcome, OwnershipTags,
 };
 use kit_sim::SimMachine;
 
@@ -31,7 +31,7 @@ fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<
 }
 
 /// Returns the observation that a request is based on.
-fn view_of<'a>(input: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a View {
+pub(super) fn view_of<'a>(input: &'a CheckInput<'_>, sent: &'a SentCall) -> &'a View {
     if let (Actor::Controller { member, .. }, Authority::Lease(epoch)) = (&sent.by, sent.call.authority)
         && let Some(write) = input.history.write(member, epoch)
     {
@@ -124,7 +124,11 @@ pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
     if input.history.has_hosts && is_removed && view_of(input, sent).inventory.as_deref().is_some_and(is_silent) {
         return Ok(());
     }
-    let mut live = input.cloud.live_machines_at(&found.address);
+    // Without a volume, the state of a node is only on its own machine.
+    let has_state = |machine: &&SimMachine| {
+        machine.ownership.generation == found.generation || input.cloud.volumes_at(&found.address).next().is_some()
+    };
+    let mut live = input.cloud.live_machines_at(&found.address).filter(has_state);
     match live.find(|machine| input.cloud.node_on(&machine.id).is_none_or(|own| own.id == *node)) {
         Some(machine) => {
             Err(format!("{node} is removed while {}, which is {:?}, may return as it", machine.id, machine.state))
@@ -248,6 +252,13 @@ impl Decision<'_> {
         if is_approved(new) || old.is_some_and(is_approved) || has_lost_volume {
             return Ok(());
         }
+        if let Some(former) = self.former.filter(|former| former.rebooted && !operation.rebooted)
+            && let Some(machine) = terminated.and_then(|id| input.cloud.machine(id))
+            && machine.ownership.generation < former.generation
+            && !history.rebooted.contains(&((*address).clone(), machine.ownership.generation))
+        {
+            return Err(format!("{} of {address} is terminated after a reboot that was never sent", machine.id));
+        }
         let what = if is_rebooted { "rebooted" } else { "terminated" };
         let swarm = write.view.swarm.as_deref();
         let has_nodes = |address: &Address, is: fn(&Node) -> bool| {
@@ -264,7 +275,13 @@ impl Decision<'_> {
         let group = address.group();
         let total = spec.and_then(|spec| spec.groups.get(group)).map_or(0, |group| u64::from(group.count));
         let machines = inventory.iter().flat_map(|inventory| &inventory.machines);
-        let running = machines.filter(|machine| machine.state == MachineState::Running).map(|it| &it.ownership.address);
+        // The node of a former machine says nothing about a new one that has not joined.
+        let has_joined = |machine: &&Machine| {
+            let OwnershipTags { address, generation, .. } = &machine.ownership;
+            swarm.is_some_and(|swarm| swarm.nodes_of(address).any(|node| node.generation == Some(*generation)))
+        };
+        let running = machines.filter(|machine| machine.state == MachineState::Running).filter(has_joined);
+        let running = running.map(|machine| &machine.ownership.address);
         let is_paused = |address: &Address| {
             new.failures.get(address).is_some_and(|failures| failures.count >= history.policy.max_failures)
         };

@@ -1,8 +1,10 @@
-//! Voters: I1, I2, I20, I27.
+//! Voters: I1, I2, I20, I25, I27.
 
 use std::collections::BTreeSet;
 
-use kit_model::{Action, Address, Approval, Authority, MachineId, NodeRole, Operation};
+use kit_model::{
+    Action, Address, Approval, Authority, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId, NodeRole, Operation,
+};
 use kit_sim::SimNode;
 
 use super::CheckInput;
@@ -51,6 +53,12 @@ fn has_just_joined(input: &CheckInput<'_>, voter: &SimNode, voters: &[SimNode]) 
         && voters.iter().any(|other| other.address == voter.address && since(other) < since_ms)
 }
 
+/// True if a person promoted or demoted a node so recently that the request was planned before.
+fn has_just_changed_by_hand(input: &CheckInput<'_>) -> bool {
+    let history = input.history;
+    history.voters_changed_ms.is_some_and(|at_ms| input.at_ms < at_ms + 2 * history.policy.lease_ms)
+}
+
 const fn majority(entries: usize) -> usize {
     entries / 2 + 1
 }
@@ -71,7 +79,7 @@ pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
         return Ok(());
     }
     let needed = majority(known.saturating_sub(demoted));
-    if left.len() < needed {
+    if left.len() < needed && !has_just_changed_by_hand(input) {
         return Err(format!(
             "{address} is {what}, which leaves {} of {} voters; {needed} are needed",
             left.len(),
@@ -106,6 +114,9 @@ pub(super) fn i1(input: &CheckInput<'_>) -> Result<(), String> {
 pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
     let Some((address, what)) = disruption(input) else { return Ok(()) };
     let history = input.history;
+    if history.promoted.contains(&address) && has_just_changed_by_hand(input) {
+        return Ok(());
+    }
     // The disruption of a manager that is down stops nothing. It waits only for another one that is being repaired.
     let is_down = input.cloud.voters().iter().all(|voter| voter.address != address || !voter.healthy);
     let operations = || history.state.iter().flat_map(|state| &state.operations);
@@ -113,7 +124,13 @@ pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
     let is_repaired = |other: &Address| has_operation(other) && input.cloud.live_machines_at(other).next().is_some();
     let must_wait = |other: &Address| !is_down || is_repaired(other);
     let leader = history.spec().and_then(|spec| spec.leader.as_deref());
-    let is_other = |other: &Address| *other != address && leader == Some(other.group()) && must_wait(other);
+    // A removed manager without a vote is a worker.
+    let is_manager = |other: &Address| {
+        history.spec().is_some_and(|spec| spec.members.contains_key(other))
+            || input.cloud.voters().iter().any(|voter| voter.address == *other)
+    };
+    let is_other =
+        |other: &Address| *other != address && leader == Some(other.group()) && is_manager(other) && must_wait(other);
     for (other, operation) in operations().filter(|(other, _)| is_other(other)) {
         if is_down && (what == "demoted" || operation.rebooted) {
             continue;
@@ -166,9 +183,34 @@ pub(super) fn i20(input: &CheckInput<'_>) -> Result<(), String> {
     }
 }
 
+/// True if workers may be the cause of a condition.
+pub(crate) fn may_depend_on_workers(blocked: &BlockedCondition) -> bool {
+    match (&blocked.reason, &blocked.address) {
+        (Condition::AnotherDisrupted { address: other }, Some(address)) => other.group() != address.group(),
+        (Condition::TooManyOperations | Condition::StateFull { .. }, _) => true,
+        _ => false,
+    }
+}
+
+pub(super) fn i25(input: &CheckInput<'_>) -> Result<(), String> {
+    let Event::Waits(BlockedCondition { address, reason }) = input.event else { return Ok(()) };
+    // Below the limit of the whole state, only the changes of workers are left out.
+    if address.is_none() && matches!(reason, Condition::StateFull { limit, .. } if *limit < MAX_STATE_BYTES) {
+        return Ok(());
+    }
+    let managers = input.history.spec().and_then(|spec| spec.manager_group()).into_iter().flat_map(|it| &it.members);
+    let mut waiting = managers.filter(|manager| address.as_ref().is_none_or(|address| address == *manager));
+    match waiting.find(|manager| input.cloud.live_machines_at(manager).next().is_none()) {
+        Some(manager) => Err(format!("{manager} has no machine, and waits: {reason}")),
+        None => Ok(()),
+    }
+}
+
 pub(super) fn i27(input: &CheckInput<'_>) -> Result<(), String> {
     let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else { return Ok(()) };
-    match input.cloud.voters().iter().find(|voter| voter.address.group() != leader) {
+    let is_worker = |voter: &SimNode| voter.address.group() != leader;
+    match input.cloud.voters().iter().find(|voter| is_worker(voter) && !input.history.promoted.contains(&voter.address))
+    {
         Some(worker) => Err(format!("{} of {} votes", worker.id, worker.address)),
         None => Ok(()),
     }

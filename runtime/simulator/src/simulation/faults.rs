@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use kit_model::{Action, Address, Authority, Call, CallId, Level, Now, SnapshotId};
-use kit_sim::{CloudFault, Engine, Sender};
+use kit_sim::{CloudFault, Engine, NodeChange, Sender};
 
 use super::controller::PendingFault;
 use super::operator::{Change, ResumeOptions};
@@ -18,15 +18,17 @@ const RESTART_MS: u64 = 1_500;
 /// Jump of a wall clock, in milliseconds.
 const CLOCK_JUMP_MS: i64 = 3_600_000;
 
-/// Returns the member of a fault that loses its Swarm state.
-fn lost_member(fault: &Fault) -> Option<&Address> {
-    match &fault.target {
-        Some(Target::Address(address)) if fault.kind.loses_state() => Some(address),
-        _ => None,
-    }
-}
-
 impl Simulation {
+    /// Returns the manager that loses its Swarm state or its vote in a fault.
+    fn lost_manager<'f>(&self, fault: &'f Fault) -> Option<&'f Address> {
+        match &fault.target {
+            Some(Target::Address(address)) if fault.kind.loses_state() => {
+                Some(address).filter(|address| self.cluster.managers().contains(address))
+            }
+            _ => None,
+        }
+    }
+
     pub(super) fn start_fault(&mut self, index: usize) {
         let Some(fault) = self.faults.get(index).cloned() else { return };
         if !self.cluster.can_have(fault.kind) {
@@ -80,6 +82,14 @@ impl Simulation {
                     self.operator.change(|edition| _ = edition.pinned.get_or_insert(ip));
                 }
             }
+            FaultKind::FailWorkers => {
+                for worker in self.cluster.workers() {
+                    self.inject(&CloudFault::Kill(worker.clone()));
+                    self.without_docker.insert(worker);
+                }
+            }
+            FaultKind::SlowStart => self.change_boot_time(fault.for_ms.cast_signed()),
+            FaultKind::Rename if self.cluster.can_scale() => self.operator.change(|edition| edition.is_renamed ^= true),
             FaultKind::Resize => self.operator.change(|edition| edition.resize += 1),
             FaultKind::Rollback => self.operator.changes.push_back(Change::Rollback),
             FaultKind::Pause => self.operator.changes.push_back(Change::Pause),
@@ -107,6 +117,11 @@ impl Simulation {
             FaultKind::StaleVoter => return self.inject(&CloudFault::RejoinWiped(member)),
             FaultKind::Impersonate => return self.inject(&CloudFault::Impersonate(member)),
             FaultKind::FalseReport => return self.liars.extend([member]),
+            FaultKind::Promote => return self.change_by_hand(target, NodeChange::Promote),
+            FaultKind::Demote => return self.change_by_hand(target, NodeChange::Demote),
+            FaultKind::Leave => return self.change_by_hand(target, NodeChange::Leave),
+            FaultKind::RemoveNode => return self.change_by_hand(target, NodeChange::Remove),
+            FaultKind::RewriteDaemonJson => return self.change_by_hand(target, NodeChange::RemoveEngineLabels),
             FaultKind::FreezeMachine => {
                 self.inject(&CloudFault::Freeze(member));
                 return self.freeze(target, for_ms, "");
@@ -155,6 +170,24 @@ impl Simulation {
         }
     }
 
+    /// Changes the node of a member as a person would, and records a change of the voters.
+    pub(super) fn change_by_hand(&mut self, member: &Address, change: NodeChange) {
+        let votes = self.cloud.voters().iter().any(|voter| voter.address == *member);
+        if change == NodeChange::Promote {
+            self.history.promoted.insert(member.clone());
+        }
+        if change == NodeChange::Promote || (votes && matches!(change, NodeChange::Demote | NodeChange::Remove)) {
+            self.history.voters_changed_ms = Some(self.at_ms);
+        }
+        self.inject(&CloudFault::ByHand(member.clone(), change));
+    }
+
+    fn change_boot_time(&mut self, change_ms: i64) {
+        let mut settings = self.cloud.settings().clone();
+        settings.boot_ms = settings.boot_ms.saturating_add_signed(change_ms);
+        self.cloud.set_settings(settings);
+    }
+
     fn order(&mut self, member: Address, snapshot: Option<SnapshotId>) {
         self.operator.changes.push_back(Change::Order(member, snapshot));
         self.check_as_operator(0);
@@ -181,8 +214,21 @@ impl Simulation {
     /// True if a majority of the managers keeps its Swarm state during this fault. Kit cannot repair more losses, and schedules avoid
     /// them, but they do not know stale voters.
     fn keeps_majority(&self, kind: FaultKind, target: &Address) -> bool {
-        if !kind.loses_state() {
+        let is_complete = || {
+            let voters = self.cloud.voters();
+            voters.len() == self.cluster.managers().len() && voters.len() >= 3 && voters.iter().all(|it| it.healthy)
+        };
+        if kind == FaultKind::Promote {
+            // A promoted worker may lose its state with its machine.
+            let loses = |fault: &Fault| self.lost_manager(fault).is_some() || fault.kind == FaultKind::RotateCa;
+            return is_complete() && self.history.promoted.is_empty() && !self.faults.iter().any(loses);
+        }
+        if !kind.loses_state() || !self.cluster.managers().contains(target) {
             return true;
+        }
+        // Docker refuses a demotion that would cost the quorum.
+        if matches!(kind, FaultKind::Demote | FaultKind::RemoveNode) && !is_complete() {
+            return false;
         }
         if self.faults.iter().any(|fault| fault.kind == FaultKind::Resize) {
             return false;
@@ -195,7 +241,8 @@ impl Simulation {
             return true;
         }
         let started = self.faults.iter().enumerate().filter(|(index, _)| self.tracker.target_of(*index).is_some());
-        let lost = started.filter_map(|(_, fault)| lost_member(fault)).filter(|address| !self.is_healthy(address));
+        let lost =
+            started.filter_map(|(_, fault)| self.lost_manager(fault)).filter(|address| !self.is_healthy(address));
         let lost: BTreeSet<&Address> = lost.chain((!is_rejoin).then_some(target)).collect();
         let managers = self.cluster.managers().len();
         managers.saturating_sub(lost.len()) > (managers + stale) / 2
@@ -205,7 +252,7 @@ impl Simulation {
     fn may_rotate_ca(&self) -> bool {
         let managers = self.cluster.managers();
         let mut lost: BTreeSet<&Address> = managers.iter().filter(|member| !self.is_healthy(member)).collect();
-        lost.extend(self.faults.iter().filter_map(lost_member));
+        lost.extend(self.faults.iter().filter_map(|fault| self.lost_manager(fault)));
         self.cloud.leader().is_some() && lost.len() <= managers.len().saturating_sub(1) / 2
     }
 
@@ -238,7 +285,7 @@ impl Simulation {
 
     pub(super) fn end_fault(&mut self, index: usize) {
         let Some(fault) = self.faults.get(index) else { return };
-        let kind = fault.kind;
+        let (kind, for_ms) = (fault.kind, fault.for_ms);
         // The leader may be another member now.
         let target = self.tracker.target_of(index).cloned();
         if fault.target.is_some() && target.is_none() {
@@ -246,6 +293,13 @@ impl Simulation {
         }
         match (kind, target.clone()) {
             (FaultKind::Capacity, _) => self.inject(&CloudFault::Capacity),
+            (FaultKind::SlowStart, _) => self.change_boot_time(-for_ms.cast_signed()),
+            (FaultKind::FailWorkers, _) => {
+                for worker in self.cluster.workers() {
+                    self.without_docker.remove(&worker);
+                    self.inject(&CloudFault::StartDocker(worker));
+                }
+            }
             (FaultKind::PartialListing, _) => self.has_partial_listings = false,
             (FaultKind::Pause, _) => {
                 self.operator.changes.push_back(Change::Resume(ResumeOptions::default()));

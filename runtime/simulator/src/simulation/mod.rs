@@ -15,8 +15,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, CallId, ClusterState, ClusterUid, Effect, EffectId, Event, Level, Observation, Outcome, Policy,
-    StateVersion,
+    Address, BlockedCondition, CallId, ClusterState, ClusterUid, Effect, EffectId, Event, Level, Observation, Outcome,
+    Policy, StateVersion,
 };
 use kit_sim::{SimCloud, SimSettings, Span};
 
@@ -375,6 +375,8 @@ impl Simulation {
             let (former, event) = *former;
             controller::check_determinism(former, event, &running.reconciler, &effects, &self.history, now)
         });
+        let waits = running.reconciler.blocked().iter().filter(|blocked| invariants::may_depend_on_workers(blocked));
+        let waits: Vec<BlockedCondition> = waits.cloned().collect();
         // The driver caches the cluster state on the state volume.
         if let Some(state) = running.reconciler.cluster_state() {
             let cached = self.volumes.get(member).and_then(|volume| volume.state.as_ref());
@@ -384,6 +386,9 @@ impl Simulation {
         }
         if let Some(what) = differs {
             self.report_violation("I14", invariants::I14, what);
+        }
+        for blocked in &waits {
+            self.check_invariants(history::Event::Waits(blocked));
         }
         for effect in effects {
             self.perform(member, process, effect);

@@ -5,15 +5,16 @@ use std::sync::Arc;
 
 use kit_model::{
     Address, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition, Inventory, Leadership,
-    MachineState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
+    MEMBER_LABEL, MachineState, Node, NodeState, Now, Outcome, Plan, SnapshotId, Spec, Versioned,
 };
 use kit_planner::{
-    Resume, RetryTracker, bootstrap, commit_revision, order, outage, pause, recover, resume, rollback_target,
+    Resume, RetryTracker, Specs, bootstrap, commit_revision, order, outage, pause, recover, resume, rollback_target,
 };
-use kit_sim::Sender;
+use kit_sim::{NodeChange, Sender};
 
 use super::{Simulation, Task};
 use crate::cluster::ClusterChanges;
+use crate::fault::FaultKind;
 use crate::history::{Actor, Purpose, SentCall, View};
 use crate::run::TimelineActor;
 
@@ -27,6 +28,8 @@ const WATCH_EVERY_MS: u64 = 20_000;
 const CHECKS_BEFORE_ACTING: u32 = 3;
 /// Number of checks without a leader before the operator recovers the Swarm. Controllers have ten minutes for it.
 const CHECKS_BEFORE_RECOVERING: u32 = 30;
+/// Time after the last fault from which the operator orders the repairs that a mass failure holds back.
+const MASS_FAILURE_PATIENCE_MS: u64 = 10 * 60_000;
 /// Usual latency of a request.
 const CALL_MS: u64 = 120;
 
@@ -127,6 +130,8 @@ impl Simulation {
             self.commit_change(&change);
         }
         self.solve_problems();
+        self.demote_leading_worker();
+        self.remove_unmanaged_node();
         self.replace_only_manager();
         if self.operator.outage.is_none() {
             self.recover_swarm(is_asked_to_recover);
@@ -287,6 +292,7 @@ impl Simulation {
                     rejoins: chosen(*rejoin),
                 };
                 let next = resume(state, &committed, &what).ok()?;
+                self.history.may_rejoin.extend(what.rejoins);
                 let target = address.as_ref().map_or("the cluster".to_owned(), ToString::to_string);
                 let option = match (replace_volume, outage, rejoin) {
                     (true, ..) => " with an empty volume",
@@ -320,6 +326,9 @@ impl Simulation {
                     Some(ResumeOptions { replace_volume: true, ..again })
                 }
                 Condition::NeedsOutage => Some(ResumeOptions { outage: true, ..again }),
+                Condition::PausedAfterFailures { failures: 0, .. } | Condition::StateFull { .. } if is_over => {
+                    Some(ResumeOptions::default())
+                }
                 Condition::PausedAfterFailures { .. } if is_over => Some(again),
                 Condition::UpdateStopped { because, .. } if is_over => {
                     Some(ResumeOptions { address: Some(because.clone()), ..ResumeOptions::default() })
@@ -329,7 +338,12 @@ impl Simulation {
             }
         };
         let problems: BTreeSet<ResumeOptions> = self.blocked().iter().filter_map(problem).collect();
+        let is_held = |blocked: &&BlockedCondition| matches!(blocked.reason, Condition::MassFailure { .. });
+        let held = self.blocked().iter().filter(is_held).find_map(|blocked| blocked.address.clone());
         let operator = &mut self.operator;
+        if self.at_ms >= self.faults_over_ms + MASS_FAILURE_PATIENCE_MS && operator.changes.is_empty() {
+            operator.changes.extend(held.map(|member| Change::Order(member, None)));
+        }
         operator.problems.retain(|problem, _| problems.contains(problem));
         for problem in problems {
             let checks = operator.problems.entry(problem.clone()).or_default();
@@ -340,6 +354,39 @@ impl Simulation {
                 operator.changes.push_back(change);
             }
         }
+    }
+
+    /// Demotes a promoted worker that has been the Swarm leader for several checks. It has no controller.
+    fn demote_leading_worker(&mut self) {
+        let waited_ms = self.at_ms.saturating_sub(self.cloud.elected_ms());
+        let Some(worker) = self.cloud.leader().filter(|leader| self.history.promoted.contains(leader)) else { return };
+        if waited_ms >= u64::from(CHECKS_BEFORE_ACTING) * WATCH_EVERY_MS {
+            self.change_by_hand(&worker, NodeChange::Demote);
+            self.log(TimelineActor::Operator, "demote", Some(&worker), || "runs `docker node demote`".to_owned());
+        }
+    }
+
+    /// Removes a node that is down and that the status shows without a member: its slot lost the engine labels and the machine before
+    /// Kit had recorded it.
+    fn remove_unmanaged_node(&mut self) {
+        let is_rewritten = self.faults.iter().any(|fault| fault.kind == FaultKind::RewriteDaemonJson);
+        let Some(leader) = self.cloud.leader().filter(|_| is_rewritten && self.at_ms >= self.faults_over_ms) else {
+            return;
+        };
+        let Ok(swarm) = self.cloud.nodes(&leader, self.at_ms) else { return };
+        let is_lost = |node: &Node| {
+            let machine = self.cloud.node(&node.id).filter(|node| !self.operator.wanted.has_volume(&node.address));
+            machine.is_some_and(|node| {
+                node.machine.is_none_or(|id| self.cloud.machine(&id).is_none_or(|it| it.state.is_terminal()))
+            })
+        };
+        let is_unmanaged =
+            |node: &&Node| node.claim.is_none() && !node.labels.contains_key(MEMBER_LABEL) && is_lost(node);
+        let Some(node) = swarm.nodes.iter().filter(is_unmanaged).find(|node| node.state == NodeState::Down) else {
+            return;
+        };
+        self.cloud.remove_node_by_hand(&node.id);
+        self.log(TimelineActor::Operator, "remove-node", None, || format!("runs `docker node rm {}`", node.id));
     }
 
     /// Continues `kitc apply --allow-outage`: terminates the only manager's machine and creates it again.
@@ -395,7 +442,9 @@ impl Simulation {
         }
         let Ok(inventory) = self.list(&Sender::Operator, Now::default()) else { return };
         let absent = self.absent_managers(&inventory);
-        let spec = Arc::clone(self.history.spec().unwrap_or_else(|| self.cluster.spec()));
+        let specs: Specs = self.history.specs.values().cloned().collect();
+        let voting = self.history.state.as_ref().and_then(|state| specs.with_removed_voters(state, &inventory, None));
+        let spec = voting.unwrap_or_else(|| Arc::clone(self.history.spec().unwrap_or_else(|| self.cluster.spec())));
         let now = self.operator_now();
         let plan = recover(&spec, &self.uid, &inventory, &absent, &mut self.operator.retries, now);
         self.send_as_operator(plan, &inventory, Purpose::Recover);
@@ -403,6 +452,9 @@ impl Simulation {
 }
 
 fn describe(old: &Spec, new: &Spec) -> String {
+    if let Some(name) = old.groups.keys().find(|name| !new.groups.contains_key(*name)) {
+        return format!("commits another name for {name}");
+    }
     if let Some(member) = new.members.values().find(|member| !old.members.contains_key(&member.address)) {
         let ip = member.ip.map(|ip| ip.to_string()).unwrap_or_default();
         return format!("commits the new member {} at {ip}", member.address);

@@ -292,6 +292,7 @@ impl Simulation {
                 lost = Some(timeout_ms);
             }
             Some(PendingFault::LoseCall) => {
+                self.watch.note_disturbance(timeout_ms);
                 return self.schedule(timeout_ms, answer(Outcome::Unknown("no answer in time".to_owned())));
             }
             Some(PendingFault::CrashOnSend) => self.crash(member, "after it sent a request"),
@@ -358,6 +359,11 @@ impl Simulation {
             self.watch.note_disturbance(at_ms);
         }
         self.note_repeat(&sent.call, &outcome);
+        if let Action::RebootMachine { .. } = &sent.call.action {
+            // The power command of a host names no machine.
+            let generations = self.cloud.machines_at(&sent.call.address).map(|machine| machine.ownership.generation);
+            self.history.rebooted.extend(generations.map(|generation| (sent.call.address.clone(), generation)));
+        }
         let late_ms = at_ms.saturating_sub(sent.at_ms);
         self.check_invariants(history::Event::Executed { sent: &sent, outcome: &outcome, late_ms, was_ready });
         let Actor::Controller { member, .. } = sent.by else { return self.note_answer(&sent.call, outcome) };

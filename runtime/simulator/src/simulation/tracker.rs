@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Availability, Call, ControllerIdentity, Event, MachineId, MachineState, NodeId, Outcome, Role,
-    VolumeId,
+    Spec, VolumeId,
 };
 use kit_planner::Reconciler;
 use kit_sim::{SimMachine, SimNode};
@@ -197,6 +197,9 @@ impl Simulation {
             let voting = voters.iter().filter(|voter| voter.machine.as_ref().is_some_and(runs)).count();
             let healthy = voters.iter().filter(|voter| voter.healthy).count();
             let has_quorum = present > managers.len().max(voters.len()) / 2 && voting > voters.len() / 2;
+            // A recovery cannot know the vote of a manager whose volume is not tagged yet. It is right if the Swarm really has no quorum.
+            let is_untagged = |voter: &SimNode| cloud.volumes_at(&voter.address).any(|volume| !volume.formed);
+            let has_quorum = has_quorum && (healthy > voters.len() / 2 || !voters.iter().any(is_untagged));
             let unnoticed_ms = self.policy.standby_every_ms;
             note_span(&mut history.no_quorum, !has_quorum, at_ms, unnoticed_ms);
             note_span(&mut history.no_answers, healthy <= voters.len() / 2, at_ms, unnoticed_ms);
@@ -218,7 +221,8 @@ impl Simulation {
         let spec = self.history.spec().cloned();
         let state = self.history.state.as_deref();
         self.history.disruptions.retain(|member, disruption| {
-            let is_removed = spec.as_ref().is_some_and(|spec| !spec.members.contains_key(member));
+            let is_manager = |spec: &Spec| spec.manager_group().is_some_and(|group| group.members.contains(member));
+            let is_removed = spec.as_deref().is_some_and(|spec| !is_manager(spec));
             if is_removed && !voters.iter().any(|voter| voter.address == *member) {
                 return false;
             }

@@ -98,7 +98,11 @@ impl SimCloud {
                 volume.disk.formatted = true;
             }
             if boot.new_node && volume.disk.discarded_by != Some(boot.generation) {
-                volume.disk.swarm = None;
+                let erased = volume.disk.swarm.take().map(|disk| disk.node);
+                if let Some(entry) = self.swarm.as_ref().zip(erased).and_then(|(swarm, node)| swarm.entries.get(&node))
+                {
+                    self.history.violated("I23", format!("{} erases {}, a node of the Swarm", boot.address, entry.id));
+                }
                 volume.disk.discarded_by = Some(boot.generation);
             }
             volume.disk.swarm.clone()
@@ -133,8 +137,8 @@ impl SimCloud {
                 .is_some_and(|volume| (!volume.formed || machine.boot.new_node) && volume.disk.formatted)
     }
 
-    /// Writes the Swarm state to the machine's volume or root disk.
-    pub(crate) fn write_disk(&mut self, key: Key, state: DiskSwarm) {
+    /// Writes or erases the Swarm state on the machine's volume or root disk.
+    pub(crate) fn write_disk(&mut self, key: Key, state: Option<DiskSwarm>) {
         let Some(machine) = self.machines.get(&key) else { return };
         if machine.boot.has_volume {
             let address = machine.boot.address.clone();
@@ -142,10 +146,10 @@ impl SimCloud {
                 if volume.ownership.address != address {
                     self.history.violated("I18", format!("{address} keeps its state on {}", volume.id));
                 }
-                volume.disk.swarm = Some(state);
+                volume.disk.swarm = state;
             }
         } else if let Some(machine) = self.machines.get_mut(&key) {
-            machine.root = Some(state);
+            machine.root = state;
         }
         self.touch();
     }

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::SimCloud;
 use crate::records::{Disk, DiskSwarm, Engine, IpHolder, Key, SimMachine, SimVolumeState};
+use crate::swarm::NodeChange;
 
 /// Fault, or the repair of one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub enum CloudFault {
     RejoinWiped(Address),
     /// Lets the Docker Engine of a running worker claim to be this member.
     Impersonate(Address),
+    /// Changes the member's node, as a person would.
+    ByHand(Address, NodeChange),
     /// Stops Docker. The machine continues to run.
     FailDocker(Address),
     /// Starts Docker again.
@@ -166,6 +169,11 @@ impl SimCloud {
                 self.rejoin_wiped(key).map_err(cannot)?;
             }
             CloudFault::Impersonate(address) => self.impersonate(address)?,
+            CloudFault::ByHand(address, change) => {
+                let key = self.machine_at(address)?;
+                let refused = || cannot(format!("Docker refuses to change the node of {address}"));
+                self.change_by_hand(key, *change).ok_or_else(refused)?;
+            }
             CloudFault::FailDocker(address) => {
                 let key = self.in_state(address, MachineState::Running)?;
                 self.with_machine(key, |machine| machine.engine = Engine::Dead);

@@ -69,6 +69,7 @@ impl SimCloud {
             generation,
             machine: Some(key),
             false_claim: None,
+            is_unlabelled: false,
             ip,
             role,
             availability: Availability::Active,
@@ -82,7 +83,7 @@ impl SimCloud {
             swarm.voters.insert(node);
         }
         let state = DiskSwarm { swarm: swarm.number, node, expired: false, ca: swarm.ca };
-        self.write_disk(key, state);
+        self.write_disk(key, Some(state));
         Some(node)
     }
 
@@ -98,6 +99,7 @@ impl SimCloud {
         let former = entry.machine.replace(key);
         entry.generation = generation;
         entry.ip = ip;
+        entry.is_unlabelled = false;
         if former != Some(key) {
             // Engine labels belong to the machine, not to the node.
             entry.false_claim = None;

@@ -1,5 +1,6 @@
 //! Simulated Swarm: the Raft group of its managers, its nodes, and its store.
 
+mod by_hand;
 mod election;
 mod membership;
 mod store;
@@ -15,6 +16,7 @@ use kit_model::{
 };
 use serde::{Deserialize, Serialize};
 
+pub use by_hand::NodeChange;
 pub(crate) use election::RaftState;
 pub(crate) use store::TIMED_OUT;
 pub(crate) use view::refusal;
@@ -68,6 +70,9 @@ pub(crate) struct Entry {
     /// False identity that the engine claims, if any.
     #[serde(default)]
     pub(crate) false_claim: Option<kit_model::Claim>,
+    /// True if the engine has lost Kit's labels, and claims nothing.
+    #[serde(default)]
+    pub(crate) is_unlabelled: bool,
     pub(crate) ip: Option<IpAddr>,
     pub(crate) role: NodeRole,
     pub(crate) availability: Availability,

@@ -60,7 +60,7 @@ impl SimCloud {
         });
         Node {
             id: entry.id.clone(),
-            claim: Some(entry.claim()),
+            claim: (!entry.is_unlabelled).then(|| entry.claim()),
             address: None,
             generation: None,
             // The leader has no connection to itself.

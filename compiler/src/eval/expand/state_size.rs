@@ -1,0 +1,52 @@
+//! The limit on groups: the cluster state has a record for each, and a fixed size.
+
+use kit_lang::{Diagnostic, Span};
+
+use super::super::Evaluator;
+use crate::codes;
+use crate::hir::{DefKind, DefRef};
+
+/// Space for the records of groups, of the cluster state's 16 KiB. The rest is for revisions, operations and failures.
+const MAX_BYTES: usize = 5 << 10;
+/// Size of the current count of a group with a range, without the group's name.
+const RANGE_BYTES: usize = 50;
+/// Size of a member of a stateful service, without its ID.
+const SERVICE_MEMBER_BYTES: usize = 62;
+
+impl Evaluator<'_> {
+    /// Reports groups whose records do not fit into the cluster state, at the first one that exceeds the space.
+    pub(super) fn check_state_size(&mut self) {
+        let groups: Vec<DefRef> = self.groups.keys().copied().collect();
+        let (mut bytes, mut first_too_many) = (0, None);
+        for (index, def) in groups.iter().enumerate() {
+            bytes += self.record_bytes(*def);
+            if bytes > MAX_BYTES {
+                first_too_many.get_or_insert((index, *def));
+            }
+        }
+        let Some((fitting, def)) = first_too_many else { return };
+        let name = self.program.def(def).name_span;
+        let span = Span { source: self.program.module(def.module).source, start: name.start, end: name.end };
+        let message = format!(
+            "the {} groups need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} fit",
+            groups.len()
+        );
+        self.report.push(|_| {
+            Diagnostic::error(codes::TOO_MUCH, span, message)
+                .with_help("use fewer groups or shorter names, or fewer members of stateful services")
+        });
+    }
+
+    fn record_bytes(&mut self, def: DefRef) -> usize {
+        let name_bytes = self.program.path_of(def).len() + r#""","#.len();
+        if self.groups.get(&def).is_some_and(|group| group.min_count.is_some()) {
+            return 2 * name_bytes + RANGE_BYTES;
+        }
+        let DefKind::Group { role: Some(role), .. } = self.program.def(def).kind else { return name_bytes };
+        if self.program.path_of(role) != "stateful.Member" {
+            return name_bytes;
+        }
+        let Ok(population) = self.population(def) else { return name_bytes };
+        2 * name_bytes + population.entries.iter().map(|member| member.id.len() + SERVICE_MEMBER_BYTES).sum::<usize>()
+    }
+}
