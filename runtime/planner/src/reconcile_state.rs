@@ -67,7 +67,10 @@ pub(crate) enum Reboot {
     /// No request has left this leader, or the provider asked to send it later.
     Unsent,
     /// A request has no answer, or an earlier leader may have sent one. It may still take effect.
-    Unconfirmed,
+    Unconfirmed {
+        /// Number of such requests of this leader.
+        sent: u32,
+    },
     /// The provider confirmed it.
     Done,
     /// The provider refused it permanently, with this error.
@@ -239,7 +242,7 @@ impl ReconcileState {
         }
         // These reboots are from an earlier leader.
         for (address, operation) in state.operations.iter().filter(|(_, operation)| operation.rebooted) {
-            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed };
+            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed { sent: 0 } };
             self.reboots.insert(address.clone(), (reboot, now.boot_ms));
         }
     }
@@ -316,7 +319,11 @@ impl ReconcileState {
         self.retries.sent(call, now, policy);
         match call.action {
             Action::RebootMachine { .. } => {
-                self.reboots.insert(call.address.clone(), (Reboot::Unconfirmed, now.boot_ms));
+                let sent = match self.reboot(&call.address, now) {
+                    (Reboot::Unconfirmed { sent }, _) => sent + 1,
+                    _ => 1,
+                };
+                self.reboots.insert(call.address.clone(), (Reboot::Unconfirmed { sent }, now.boot_ms));
             }
             Action::TerminateMachine { .. } => {
                 self.terminations.insert(call.address.clone(), now.boot_ms);
@@ -330,7 +337,7 @@ impl ReconcileState {
         if matches!(call.action, Action::RebootMachine { .. }) {
             let reboot = match outcome {
                 Outcome::Done => Reboot::Done,
-                Outcome::Unknown(_) => Reboot::Unconfirmed,
+                Outcome::Unknown(_) => self.reboot(&call.address, now).0.clone(),
                 Outcome::Refused(error) if error.class == ErrorClass::Fatal => Reboot::Refused(error.message.clone()),
                 Outcome::Refused(_) | Outcome::NotSent(_) => Reboot::Unsent,
             };

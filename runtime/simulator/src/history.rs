@@ -57,7 +57,7 @@ pub(crate) struct History {
     pub(crate) voters_changed_ms: Option<u64>,
     /// Members that an operator allowed to join as a new node.
     pub(crate) may_rejoin: BTreeSet<Address>,
-    /// Members and generations for which a request to reboot arrived at the provider. A recovery keeps the generation.
+    /// Members and generations for which a request to reboot was sent. A recovery keeps the generation.
     pub(crate) rebooted: BTreeSet<(Address, Generation)>,
 }
 

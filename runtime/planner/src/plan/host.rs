@@ -29,7 +29,7 @@ impl<'s> Planner<'s> {
                 }
                 (Reboot::Done, _) => Some("no answer after a restart"),
                 (Reboot::Refused(error), _) => Some(error.as_str()),
-                (Reboot::Unconfirmed, _) => {
+                (Reboot::Unconfirmed { .. }, _) => {
                     self.check_reboot_settled(address)?;
                     Some("its power command did not report a result")
                 }

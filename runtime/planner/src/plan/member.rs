@@ -425,7 +425,7 @@ impl<'s> Planner<'s> {
             // A new leader may only miss the reports.
             None if it.group.role == Role::Stateful && !has_reported => Err(service_starts(it, machine)),
             Some(operation) => {
-                if node.is_some() && operation.kind == OperationKind::Repair {
+                if operation.kind == OperationKind::Repair {
                     self.check_mass_failure(it)?;
                 }
                 let why = match it.observed.service_on(machine).and_then(|service| service.failure.as_ref()) {

@@ -7,6 +7,9 @@ use kit_model::{Action, Address, Condition, Machine, OperationKind, Role};
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::reconcile_state::Reboot;
 
+/// Number of reboots without an answer after which a machine is replaced.
+const MAX_UNCONFIRMED: u32 = 2;
+
 impl<'s> Planner<'s> {
     /// Reboots a machine after its node or service was down for the grace period.
     pub(super) fn reboot(&mut self, it: &MemberContext<'s>, machine: &Machine, has_reported: bool) -> StepResult {
@@ -39,7 +42,11 @@ impl<'s> Planner<'s> {
     pub(super) fn continue_reboot(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
         let input = self.input;
         match input.reconcile_state.reboot(&it.address, input.now) {
-            (Reboot::Unsent | Reboot::Unconfirmed, _) => {
+            (Reboot::Unconfirmed { sent: MAX_UNCONFIRMED.. }, _) => {
+                self.check_reboot_settled(&it.address)?;
+                self.replace_after_reboot(it, machine, "it is down, and no reboot was confirmed")
+            }
+            (Reboot::Unsent | Reboot::Unconfirmed { .. }, _) => {
                 self.check_reboot_settled(&it.address)?;
                 self.reboot(it, machine, false)
             }
@@ -62,7 +69,7 @@ impl<'s> Planner<'s> {
     pub(super) fn check_reboot_settled(&self, address: &Address) -> StepResult {
         let input = self.input;
         match input.reconcile_state.reboot(address, input.now) {
-            (Reboot::Unconfirmed, since_ms) if since_ms < input.policy.settle_ms => {
+            (Reboot::Unconfirmed { .. }, since_ms) if since_ms < input.policy.settle_ms => {
                 let left_ms = input.policy.settle_ms - since_ms;
                 Err(Condition::OutcomeUnknown { what: "reboot machine".to_owned(), left_ms })
             }

@@ -61,6 +61,11 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
         return Ok(());
     }
     let Some(node) = input.cloud.node_on(machine) else { return Ok(()) };
+    // Managers are not drained, also after a person demoted one.
+    let managers = input.history.spec().and_then(|spec| spec.manager_group());
+    if managers.is_some_and(|group| group.members.contains(address)) {
+        return Ok(());
+    }
     // A worker that claims another identity may lose its tasks.
     if !node.healthy || node.impersonates || node.votes || node.tasks == 0 {
         return Ok(());
@@ -100,6 +105,7 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
         let is_ready = |address: &Address| {
             let mut live = input.cloud.live_machines_at(address);
             live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy))
+                || input.cloud.service_of(address).is_some()
         };
         let down = down_since.iter().filter(|(_, since)| input.at_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
         let down = down.map(|(address, _)| address).filter(of_group);

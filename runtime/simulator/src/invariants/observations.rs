@@ -285,6 +285,14 @@ impl Decision<'_> {
         let is_paused = |address: &Address| {
             new.failures.get(address).is_some_and(|failures| failures.count >= history.policy.max_failures)
         };
+        let is_updated = |address: &Address| {
+            old.and_then(|old| old.operations.get(address)).is_some_and(|it| it.kind == OperationKind::Update)
+        };
+        // An update that fails is taken back, whatever the other members do.
+        if is_updated(address) {
+            return Ok(());
+        }
+        let running = running.filter(|address| !is_updated(address));
         let is_down = |address: &&Address| {
             address.group() == group && has_nodes(address, |node| node.state == NodeState::Down) && !is_paused(address)
         };

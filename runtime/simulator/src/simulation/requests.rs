@@ -13,7 +13,7 @@ use kit_sim::{CloudFault, Sender};
 use super::controller::{ListedNodes, PendingFault, Running};
 use super::{Part, Simulation, Task};
 use crate::cluster::SimulatedCluster;
-use crate::history::{self, Actor, Creation, SentCall, Write};
+use crate::history::{self, Actor, Creation, Disruption, SentCall, Write};
 use crate::invariants::{disruption, token_of};
 use crate::run::TimelineActor;
 
@@ -325,6 +325,12 @@ impl Simulation {
                     }
                 }
             }
+            Action::RebootMachine { .. } => {
+                // The power command of a host names no machine.
+                let generations =
+                    self.cloud.machines_at(&sent.call.address).map(|machine| machine.ownership.generation);
+                self.history.rebooted.extend(generations.map(|generation| (sent.call.address.clone(), generation)));
+            }
             Action::TerminateMachine { machine } => {
                 // A machine that was healthy has no creation any more.
                 if let Some(ownership) = self.cloud.machine(machine).map(|machine| &machine.ownership)
@@ -359,10 +365,11 @@ impl Simulation {
             self.watch.note_disturbance(at_ms);
         }
         self.note_repeat(&sent.call, &outcome);
-        if let Action::RebootMachine { .. } = &sent.call.action {
-            // The power command of a host names no machine.
-            let generations = self.cloud.machines_at(&sent.call.address).map(|machine| machine.ownership.generation);
-            self.history.rebooted.extend(generations.map(|generation| (sent.call.address.clone(), generation)));
+        if let (Action::SetRole { .. }, Outcome::Refused(_)) = (&sent.call.action, &outcome) {
+            let is_void = |disruption: &Disruption| disruption.what == "demoted" && !disruption.was_down;
+            self.history
+                .disruptions
+                .retain(|address, disruption| *address != sent.call.address || !is_void(disruption));
         }
         let late_ms = at_ms.saturating_sub(sent.at_ms);
         self.check_invariants(history::Event::Executed { sent: &sent, outcome: &outcome, late_ms, was_ready });
