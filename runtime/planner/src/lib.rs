@@ -5,6 +5,7 @@
 mod boot;
 mod change;
 mod drift;
+mod few;
 mod identity;
 mod join;
 mod lease_guard;

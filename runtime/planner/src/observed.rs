@@ -1,5 +1,6 @@
 //! Observed machines, volumes and nodes, grouped by member; the health of each member; the loaded revisions.
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,6 +9,8 @@ use kit_model::{
     NodeState, Operation, OperationKind, OwnershipTags, Reachability, RevisionId, Role, ServiceReport, Spec, SwarmView,
     Token, Volume, VolumeState,
 };
+
+use crate::few::Few;
 
 /// One observation, grouped by address.
 pub(crate) struct ObservedState<'a> {
@@ -23,10 +26,12 @@ pub(crate) struct ObservedState<'a> {
 /// Observed machines, volumes and nodes of one member or slot, each in order of ID.
 #[derive(Default)]
 pub(crate) struct ObservedMember<'a> {
-    pub(crate) machines: Vec<&'a Machine>,
-    pub(crate) volumes: Vec<&'a Volume>,
-    pub(crate) nodes: Vec<&'a Node>,
+    pub(crate) machines: Few<&'a Machine>,
+    pub(crate) volumes: Few<&'a Volume>,
+    pub(crate) nodes: Few<&'a Node>,
     pub(crate) service: Option<&'a ServiceReport>,
+    /// Its health, once [`ObservedState::health_of`] has assessed it.
+    pub(crate) health: OnceCell<Option<MemberHealth>>,
 }
 
 impl<'a> ObservedState<'a> {
@@ -45,8 +50,8 @@ impl<'a> ObservedState<'a> {
             let Some(address) = &node.address else { continue };
             // A worker at a manager's IP is that member's node only if a manager recorded it: an IP can be forged in a network.
             let is_worker = node.role == NodeRole::Worker && node.manager.is_none() && node.state == NodeState::Ready;
-            let is_manager = spec.group_of(address).is_some_and(|group| group.role == Role::Manager);
-            if !(is_manager && is_worker) || node.is_recorded_as(address) {
+            let is_manager = || spec.group_of(address).is_some_and(|group| group.role == Role::Manager);
+            if !(is_worker && is_manager()) || node.is_recorded_as(address) {
                 members.entry(address).or_default().nodes.push(node);
             }
         }
@@ -68,8 +73,13 @@ impl<'a> ObservedState<'a> {
 
     /// Returns the health of `address`, or `None` if the revision has no such group.
     pub(crate) fn health_of(&self, address: &Address) -> Option<MemberHealth> {
-        let role = self.spec.group_of(address)?.role;
-        Some(self.member(address).assess(role, self.spec.has_volume(address)))
+        let assess = |member: &ObservedMember<'_>| {
+            Some(member.assess(self.spec.group_of(address)?.role, self.spec.has_volume(address)))
+        };
+        match self.members.get(address) {
+            Some(member) => *member.health.get_or_init(|| assess(member)),
+            None => assess(&self.nothing),
+        }
     }
 
     pub(crate) fn is_healthy(&self, address: &Address) -> bool {

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use kit_model::{
     Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition,
     ControllerIdentity, Effect, EffectId, Epoch, Event, Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level,
-    MAX_STATE_BYTES, Machine, Now, Observation, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError, Step,
-    StoreError, SwarmView, Versioned,
+    MAX_STATE_BYTES, Machine, Now, Observation, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError,
+    StateVersion, Step, StoreError, SwarmView, Versioned,
 };
 
 use self::hooks::count_changes;
@@ -35,6 +35,8 @@ pub struct Reconciler {
     next_call: u64,
     last_state: Option<SeenState>,
     specs: Specs,
+    /// Version of the cluster state whose revisions are all loaded.
+    loaded_for: Option<StateVersion>,
     loading: BTreeMap<EffectId, RevisionId>,
     /// A revision that could not be loaded, the error, and the time of the next attempt.
     unloadable: Option<(RevisionId, String, u64)>,
@@ -127,6 +129,7 @@ impl Reconciler {
             next_call: 1,
             last_state: None,
             specs: Specs::new(),
+            loaded_for: None,
             loading: BTreeMap::new(),
             unloadable: None,
             reconcile_state: None,
@@ -574,8 +577,12 @@ impl Reconciler {
     /// Loads revisions that are needed. Returns true if some are missing.
     fn load_missing(&mut self, now: Now, out: &mut Vec<Effect>) -> bool {
         let Some(seen) = &self.last_state else { return false };
+        if self.loaded_for == Some(seen.state.version) {
+            return false;
+        }
         self.specs.retain(&seen.state.value);
         let missing = self.specs.missing(&seen.state.value);
+        self.loaded_for = missing.is_empty().then_some(seen.state.version);
         self.unloadable.take_if(|(revision, ..)| !missing.contains(revision));
         if self.unloadable.as_ref().is_some_and(|(_, _, retry_ms)| now.boot_ms < *retry_ms) {
             return true;

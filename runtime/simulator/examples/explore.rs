@@ -1,4 +1,6 @@
-//! Runs random schedules on all cores and prints broken invariants: `explore [RUNS] [FIRST_SEED]`. One run also prints its timeline.
+//! Runs random schedules on all cores and prints broken invariants: `explore [RUNS] [FIRST_SEED] [STEP]`. One run also prints its timeline.
+//!
+//! With the number of shapes as the step between seeds, all runs have the same shape.
 
 #![allow(
     clippy::print_stdout,
@@ -21,6 +23,7 @@ fn main() {
     let numbers: Vec<u64> = std::env::args().skip(1).filter_map(|text| text.parse().ok()).collect();
     let runs = numbers.first().copied().unwrap_or(1_000);
     let first = numbers.get(1).copied().unwrap_or(1);
+    let step = numbers.get(2).copied().unwrap_or(1);
     let kinds: BTreeSet<FaultKind> = FAULTS.iter().map(|info| info.kind).collect();
     let create_simulators = || {
         let clusters = SimulatedCluster::shapes().expect("clusters").into_iter();
@@ -35,8 +38,8 @@ fn main() {
                 // Threads that share a cluster wait for each other's reference counts.
                 let simulators = create_simulators();
                 loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= first + runs {
+                    let seed = next.fetch_add(step, Ordering::Relaxed);
+                    if seed >= first + runs * step {
                         break;
                     }
                     let simulator = shape_of(seed, &simulators).expect("a cluster");

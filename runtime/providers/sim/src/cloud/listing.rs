@@ -86,12 +86,13 @@ impl SimCloud {
         }
         let shown = |key: Key| complete || mix(key ^ draws) % 100 >= MISSING_PERCENT;
         let lag = |key: Key, since_ms: u64| self.lags(key, since_ms);
-        let machines = self
+        let listed_machines = self
             .machines
             .iter()
             .filter(|(key, machine)| machine.ownership.uid == *uid && shown(**key) && !lag(**key, machine.made_ms))
-            .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since_ms)))
-            .collect();
+            .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since_ms)));
+        let mut machines = Vec::with_capacity(self.machines.len());
+        machines.extend(listed_machines);
         let volumes = |retired: bool| {
             let found = self.volumes.iter().filter(move |(key, volume)| {
                 let ours = volume.ownership.uid == *uid && volume.retired == retired;
@@ -168,13 +169,14 @@ impl SimCloud {
     /// Time of the last snapshot of each volume, or else of its creation.
     fn last_snapshots(&self, uid: &ClusterUid, at: Now) -> BTreeMap<VolumeId, u64> {
         let volumes = self.volumes.values().filter(|volume| volume.ownership.uid == *uid);
-        let mut last: BTreeMap<VolumeId, u64> = volumes.map(|volume| (volume.id.clone(), volume.made_ms)).collect();
+        let mut last = BTreeMap::new();
+        last.extend(volumes.map(|volume| (volume.id.clone(), self.wall_ms(volume.made_ms, at))));
         for snapshot in self.snapshots.values() {
             if let Some(last_ms) = last.get_mut(&snapshot.volume) {
-                *last_ms = snapshot.at_ms.max(*last_ms);
+                *last_ms = self.wall_ms(snapshot.at_ms, at).max(*last_ms);
             }
         }
-        last.into_iter().map(|(volume, last_ms)| (volume, self.wall_ms(last_ms, at))).collect()
+        last
     }
 
     /// Converts a time of the cloud to one of the wall clock at `at`, which is now.
