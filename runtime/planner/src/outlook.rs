@@ -67,7 +67,10 @@ pub fn outlook(has_leader: bool, reports: &[(&Status, u64)], cluster: Option<(&S
         ControllerRole::TooOld => true,
     };
     let current = reports.iter().filter(|(status, age_ms)| *age_ms < MAX_REPORT_AGE_MS && is_responsible(status));
-    // Without a leader, each controller plans a recovery. The first one to act decides.
+    // Without a leader, each controller plans a recovery. The first one to act decides, and the turns of the others may never come.
+    let is_recovering = |status: &Status| status.role == ControllerRole::Recovering;
+    let has_started = current.clone().any(|(status, _)| is_recovering(status));
+    let current = current.filter(|(status, _)| is_recovering(status) || !has_started);
     let first = current.map(|(status, _)| Outlook::from_status(status)).min_by_key(|outlook| outlook.next.rank());
     first.unwrap_or(Outlook { next: Next::Unknown, conditions: Vec::new() })
 }

@@ -223,14 +223,16 @@ impl<'s> Planner<'s> {
             && self.blocked.iter().any(|blocked| blocked.address.as_ref() == Some(address))
     }
 
-    /// Position of an open operation among those of the managers: members that are down or have no vote come first, then the oldest
-    /// operation. A failed operation restarts with a new generation, but its member is still down and keeps its position.
-    pub(super) fn priority(&self, address: &Address) -> Option<(bool, Generation)> {
+    /// Position of an open operation among those of the managers: a recorded termination comes first, then members that are down or have
+    /// no vote, then the oldest operation. A failed operation restarts with a new generation, but its member is still down and keeps its position.
+    pub(super) fn priority(&self, address: &Address) -> Option<(bool, bool, Generation)> {
         let operation = self.next_state.state().operations.get(address)?;
         let has_vote = |node: &&Node| node.manager.is_some() && node.role == NodeRole::Manager;
         let is_down = (operation.stops_machine() && !self.is_waiting(address, operation))
             || !self.input.observed.member(address).nodes.iter().any(has_vote);
-        Some((!is_down, operation.generation))
+        let mut live = self.input.observed.member(address).live();
+        let terminates = live.any(|machine| operation.pending_termination.contains(&machine.id));
+        Some((!terminates, !is_down, operation.generation))
     }
 
     /// Another manager that has a machine but no node and no operation: it lost its entry and has not rejoined.

@@ -92,6 +92,10 @@ fn next_removal(
     if !joined.iter().all(|address| is_healthy(address)) {
         return None;
     }
+    // A first member that has not started yet needs the same list of members as those that have.
+    if members.iter().any(|(id, member)| member.stage == ServiceStage::First && stays(group, id, member)) {
+        return None;
+    }
     let is_complete = joined.len() == group.members.len();
     let all = members.iter().map(|(id, member)| (Address::new(format!("{}.{id}", group.name)), *member));
     let leaving = all.filter(|(address, member)| {

@@ -183,8 +183,14 @@ impl Reconciler {
         }
         if let Some(why) = obstacle {
             self.quorum_loss.short_ms = None;
-            // A manager that has just joined may still complete a majority.
-            return Err(if is_uncertain { no_quorum() } else { Condition::NeedsRecovery { why } });
+            // A manager that has just joined may still complete a majority, and a host that does not answer may never have joined.
+            let last_good = spec.leader.as_ref().and_then(|group| self.specs.get(state.last_good.get(group)?));
+            let is_new = |address: &Address| last_good.is_none_or(|good| !good.members.contains_key(address));
+            return Err(if is_uncertain || managers.iter().any(is_new) {
+                no_quorum()
+            } else {
+                Condition::NeedsRecovery { why }
+            });
         }
         if is_uncertain {
             turn += UNCERTAIN_TURNS;

@@ -5,6 +5,7 @@ use kit_model::{
 };
 
 use super::CheckInput;
+use super::ownership::reported;
 use crate::history::{Actor, Event, Purpose, SentCall, Span};
 
 /// Tolerance for clocks with different speeds during one lease.
@@ -185,7 +186,7 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
 }
 
 pub(super) fn i12(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let Event::Sending(sent) = input.event else { return reported(input, "I12") };
     let Some((token, request)) = token_of(&sent.call.action) else { return Ok(()) };
     if let Some(former) = input.history.tokens.get(token).filter(|former| **former != request) {
         return Err(format!("token {token} of {} has two requests: {former}, then {request}", sent.call.address));

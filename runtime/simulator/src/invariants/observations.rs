@@ -9,6 +9,7 @@ use kit_model::{
 use kit_sim::SimMachine;
 
 use super::CheckInput;
+use super::ownership::reported;
 use crate::history::{Actor, Event, SentCall, View, Write};
 
 /// Delay from which a request is late: longer than a lease.
@@ -107,7 +108,7 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let Event::Sending(sent) = input.event else { return reported(input, "I17") };
     let Action::RemoveNode { node } = &sent.call.action else { return Ok(()) };
     let Some(found) = input.cloud.node(node) else { return Ok(()) };
     if found.votes {

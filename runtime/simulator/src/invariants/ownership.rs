@@ -105,7 +105,7 @@ pub(super) fn i18(input: &CheckInput<'_>) -> Result<(), String> {
 }
 
 pub(super) fn i9(input: &CheckInput<'_>) -> Result<(), String> {
-    let Event::Sending(sent) = input.event else { return Ok(()) };
+    let Event::Sending(sent) = input.event else { return reported(input, "I9") };
     let action = &sent.call.action;
     let error = |id: &str| Err(format!("\"{}\" for {id}, which does not have this cluster's tags", action.verb()));
     if let Action::AttachVolume { volume, .. }
