@@ -9,7 +9,7 @@ use super::{ErrorSite, Evaluator};
 use crate::hir::{DefKind, Expr};
 use crate::json_spans;
 use crate::report::Report;
-use crate::types::Ty;
+use crate::types::{Lit, Ty};
 use crate::value::{Data, RuntimeValue, Value, write_scalar};
 
 impl Evaluator<'_> {
@@ -81,6 +81,17 @@ impl Evaluator<'_> {
         if !wrong.has_errors() && !matches!(checked.data, Data::Error) {
             let mut text = String::new();
             if write_scalar(&checked.data, &mut text) {
+                // A command that fails in a pipe gives an empty text, or only a line break.
+                if text.trim().is_empty() && !self.lists_empty_string(inner) {
+                    let span = site.span.unwrap_or_else(|| self.origin_span(origin));
+                    self.report.push(|_| {
+                        Diagnostic::error(site.refinement, span, format!("the secret `{path}` is empty")).with_help(
+                            "check the file, variable or command that gives it; if it may be empty, declare it as \
+                             `secret<string | \"\">`",
+                        )
+                    });
+                    return Value::new(Data::Error, origin);
+                }
                 self.secrets.insert(path.to_owned(), SecretText::new(text));
             }
             return Value::new(Data::Runtime(Rc::new(RuntimeValue::Secret(path.into()))), origin);
@@ -91,6 +102,15 @@ impl Evaluator<'_> {
             Diagnostic::error(site.refinement, span, format!("invalid value of the secret `{path}`{reason}"))
         });
         Value::new(Data::Error, origin)
+    }
+
+    /// True if `""` is one of the alternatives of a type.
+    fn lists_empty_string(&self, ty: &Ty) -> bool {
+        match self.program.strip(ty) {
+            Ty::Lit(Lit::Str(text)) => text.is_empty(),
+            Ty::Union(alternatives) => alternatives.iter().any(|one| self.lists_empty_string(one)),
+            _ => false,
+        }
     }
 
     /// The message of the condition of a named type, if it does not contain the value.
