@@ -14,6 +14,9 @@ use crate::sources::Sources;
 /// The maximum nesting of a value with errors. `serde_json` has the same limit.
 const MAX_DEPTH: u32 = 128;
 
+/// The error of a string that is valid in JSON's grammar, but is no Unicode text.
+const INVALID_ESCAPE: &str = "invalid Unicode escape: `\\ud800` to `\\udfff` are valid only as a surrogate pair";
+
 /// A field of a JSON object.
 pub(crate) struct Entry {
     pub(crate) key: String,
@@ -55,7 +58,13 @@ pub(crate) fn entries(sources: &Sources, source: SourceId, example: &str) -> (Ve
         seen.insert(key.clone(), name);
         let value = serde_json::from_str::<Value>(raw.get()).ok();
         if value.is_none() {
+            let known = errors.len();
             find_errors(raw.get(), span, MAX_DEPTH, &mut errors);
+            if errors.len() == known {
+                let message =
+                    "a key in this value has an invalid Unicode escape, or is reserved because it begins with `$`";
+                errors.push(Diagnostic::error(codes::INPUT_UNREADABLE, span, message));
+            }
         }
         let parts = value.as_ref().and_then(|_| JsonSpans::of_json(raw.get(), span));
         found.push(Entry { key, name, value, span, parts });
@@ -99,11 +108,15 @@ fn duplicate(key: &str, span: Span, first: Span) -> Diagnostic {
     Diagnostic::error(codes::INPUT_UNREADABLE, span, format!("duplicate key `{key}`")).with_label(first, "first value")
 }
 
-/// Reports unsupported numbers and duplicate keys in a value. The messages do not repeat the value, which may be a secret.
+/// Reports unsupported numbers, invalid strings and duplicate keys in a value. The messages do not repeat the value, which may be a secret.
 fn find_errors(text: &str, at: Span, depth: u32, errors: &mut Vec<Diagnostic>) {
     let error = |message: &str| Diagnostic::error(codes::INPUT_UNREADABLE, at, message);
     if !text.starts_with(['[', '{']) {
         if serde_json::from_str::<Value>(text).is_err() {
+            if text.starts_with('"') {
+                errors.push(error(INVALID_ESCAPE));
+                return;
+            }
             let message = match text.contains(['.', 'e', 'E']) {
                 true => "numbers with a fraction or an exponent are not supported",
                 false => "the number exceeds 64 bits",
