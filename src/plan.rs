@@ -130,6 +130,9 @@ pub(crate) fn write(plan: &DryRun, parameters: &[ParameterSource], console: &mut
     }
     if let Some(refused) = &plan.refused {
         writeln!(out, "Refused: {} [{}]", printable_line(&refused.why), refused.code)?;
+        if let Some(help) = &refused.help {
+            writeln!(out, "  help: {}", printable_line(help))?;
+        }
         return Ok(());
     }
     if let Some(why) = &plan.paused {
@@ -202,7 +205,11 @@ pub(crate) fn refused(plan: &DryRun) -> Result<(), Failure> {
         None => Ok(()),
         Some(refused) => {
             let code = kit_runtime::code_of(&refused.code).unwrap_or(kit_runtime::codes::CHANGE_REFUSED);
-            Err(Failure::new(Code(code), refused.why.clone()))
+            let failure = Failure::new(Code(code), refused.why.clone());
+            Err(match &refused.help {
+                Some(help) => failure.with_help(help.clone()),
+                None => failure,
+            })
         }
     }
 }

@@ -958,3 +958,34 @@ fn json_log_has_events_and_requests() {
     let event = log.iter().find(|event| event["kind"] == "step").unwrap_or_else(|| panic!("no step: {text}"));
     assert!(event["member"].is_string() && event["message"].is_string(), "{event}");
 }
+
+/// Returns the error output of a command that must fail, on one line.
+fn error_of(cluster: &Cluster, arguments: &[&str]) -> String {
+    let output = cluster.run(arguments);
+    let printed = String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert_eq!(output.status.code(), Some(1), "kitc {}: {printed}", arguments.join(" "));
+    printed
+}
+
+#[test]
+fn changes_that_cannot_work_are_refused_with_advice() {
+    let cluster = Cluster::applied();
+    let text = std::fs::read_to_string(FILE).expect("the example");
+    let with_network = text.replace("resource net ", "resource vpc ").replace("= net\n", "= vpc\n");
+    let with_managers = text.replace("group managers", "group bosses").replace("= managers", "= bosses");
+    let with_role = "use std/plain\n".to_owned() + &text[..text.find("group workers").expect("workers")];
+    let cases = [
+        (with_network, "in the network vpc, but the cluster runs in the network net", "its former name"),
+        (with_managers.replace("managers.count", "bosses.count"), "the group that leads is", "the committed value"),
+        (with_role + "group workers: plain.Node { machine = node, count = 1 }", "the role of workers", "add a group"),
+    ];
+    for (file, reason, advice) in cases {
+        std::fs::write(cluster.path("changed.kit"), file).expect("written");
+        let plan = cluster.run(&["plan", "changed.kit"]);
+        assert!(String::from_utf8_lossy(&plan.stdout).contains(advice) && !plan.status.success(), "{plan:?}");
+        for command in ["apply", "commit"] {
+            let error = error_of(&cluster, &[command, "changed.kit", "--yes"]);
+            assert!(error.contains("KIT8007") && error.contains(reason) && error.contains(advice), "{error}");
+        }
+    }
+}

@@ -7,7 +7,7 @@ use std::fmt;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Address, Approval, ClusterState, Condition, DOCKER_POOL, Generation, GroupSpec, IpNet, Machine, MachineId,
-    RevisionId, Scaling, Spec, Token, VOLUME, VolumeSource, overlap,
+    RevisionId, Role, Scaling, Spec, Token, VOLUME, VolumeSource, overlap,
 };
 
 use crate::plan::order_limit;
@@ -78,10 +78,19 @@ pub enum ChangeRefused {
         /// The missing script.
         script: &'static str,
     },
-    /// A group would become a stateful service, or cease to be one.
-    ServiceRole {
+    /// A group would get another role.
+    GroupRole {
         /// The group.
         group: String,
+    },
+    /// Machines would move to a network in which they cannot reach the running ones.
+    Network {
+        /// The group or member.
+        address: String,
+        /// Network of the running machines, such as "the network net".
+        committed: String,
+        /// Network in the new revision.
+        new: String,
     },
     /// The member or slot does not exist.
     NoSuchAddress {
@@ -139,9 +148,12 @@ impl fmt::Display for ChangeRefused {
                 "the members of {group} would change, but its service has no script `{script}` that tells the other members; without it, \
                  the service could lose its data"
             ),
-            Self::ServiceRole { group } => write!(
+            Self::GroupRole { group } => {
+                write!(f, "the role of {group} would change, but its machines were set up for the committed role")
+            }
+            Self::Network { address, committed, new } => write!(
                 f,
-                "the role of {group} would change to or from stateful.Member; its machines use their volumes in another way: add a new group"
+                "{address} would be in {new}, but the cluster runs in {committed}: new machines could not reach the running ones"
             ),
             Self::NoSuchAddress { address } => write!(f, "the committed revision has no member or slot {address}"),
             Self::OrderImpossible { address, why } => write!(f, "{address} cannot be replaced: {why}"),
@@ -197,10 +209,14 @@ pub fn commit_revision(
         return Err(ChangeRefused::NothingChanged);
     }
     same_cluster(committed, new)?;
+    // Earlier versions accepted another network. A rollback to the revision that the managers still run undoes that.
+    if new.leader.as_ref().and_then(|managers| state.last_good.get(managers)) != Some(&new.revision) {
+        same_network(committed, new)?;
+    }
     check_resources(committed, new, can_change)?;
     same_pairing(committed, new, can_change)?;
     same_overlay_pool(committed, new)?;
-    check_services(committed, new)?;
+    check_groups(committed, new)?;
     let mut next = state.clone();
     next.history.insert(0, std::mem::replace(&mut next.revision, new.revision.clone()));
     next.history.retain(|revision| *revision != new.revision);
@@ -440,6 +456,65 @@ fn differing<'a>(committed: &'a Properties, new: &'a Properties) -> Option<&'a S
     names.into_iter().find(|name| value(committed, name) != value(new, name))
 }
 
+/// Network of a machine, from its field `network`.
+struct Network<'s> {
+    /// Address of the declared resource, or ID of an existing network.
+    name: &'s str,
+    /// Security groups that open the ports of the Swarm between their own machines. Empty if the provider has none.
+    security_groups: Vec<&'s str>,
+}
+
+impl<'s> Network<'s> {
+    /// Returns `None` for a machine without a declared network, such as a host.
+    fn from_machine(machine: &'s Instance) -> Option<Self> {
+        let name = |value: &'s Value| match value {
+            Value::Ref(reference) => Some(reference.strip_suffix(".id").unwrap_or(reference)),
+            other => other.as_str(),
+        };
+        let network = machine.properties.get("network")?;
+        let existing = match network.get("security_groups") {
+            Some(Value::List(groups)) => groups.as_slice(),
+            _ => &[],
+        };
+        let security_groups = network.get("security_group").into_iter().chain(existing).filter_map(name).collect();
+        // A network of several resources is a record with the ID of the whole.
+        Some(Self { name: name(network.get("id").unwrap_or(network))?, security_groups })
+    }
+
+    /// True if machines in both networks reach each other.
+    fn reaches(&self, other: &Self) -> bool {
+        let shares_a_group = self.security_groups.iter().any(|group| other.security_groups.contains(group));
+        self.name == other.name && (shares_a_group || self.security_groups == other.security_groups)
+    }
+}
+
+impl fmt::Display for Network<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the network {}", self.name)?;
+        match self.security_groups.as_slice() {
+            [] => Ok(()),
+            groups => write!(f, " with the security group {}", groups.join(", ")),
+        }
+    }
+}
+
+/// Refuses machines that could not reach the running managers. The address of a resource is its identity, so a renamed network is another one.
+fn same_network(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
+    let Some(running) = committed.seed().and_then(|seed| Network::from_machine(&seed.machine)) else { return Ok(()) };
+    // Plain machines never connect to a manager.
+    for group in new.groups.values().filter(|group| group.role != Role::Plain) {
+        let counted = group.members.is_empty().then_some((group.name.as_str(), &group.machine));
+        let members = group.members.iter().filter_map(|address| Some((address.as_str(), new.machine_of(address)?)));
+        for (address, machine) in counted.into_iter().chain(members) {
+            if let Some(network) = Network::from_machine(machine).filter(|network| !network.reaches(&running)) {
+                let (address, committed, new) = (address.to_owned(), running.to_string(), network.to_string());
+                return Err(ChangeRefused::Network { address, committed, new });
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Docker fixes the pool of overlay networks when the Swarm is formed.
 fn same_overlay_pool(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     let Some(wanted) = new.overlay_pool else { return Ok(()) };
@@ -472,12 +547,12 @@ fn check_resources(
     Ok(())
 }
 
-/// Refuses changes of the members of a stateful service that has no script for them.
-fn check_services(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
+/// Refuses another role for a group, and changes of the members of a stateful service that has no script for them.
+fn check_groups(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
     for group in new.groups.values() {
         let Some(known) = committed.groups.get(&group.name) else { continue };
-        if known.service.is_some() != group.service.is_some() {
-            return Err(ChangeRefused::ServiceRole { group: group.name.clone() });
+        if known.role != group.role {
+            return Err(ChangeRefused::GroupRole { group: group.name.clone() });
         }
         let Some(service) = &group.service else { continue };
         let grows = group.members.iter().any(|member| !known.members.contains(member));
@@ -503,6 +578,11 @@ fn same_pairing(
         if let Some(known) = committed.members.get(&member.address) {
             if known.ip != member.ip {
                 let what = format!("the IP address from {} to {}", text(known.ip), text(member.ip));
+                return Err(ChangeRefused::Pairing { member: member.address.clone(), what });
+            }
+            // A removed interface stays until the cluster is destroyed, and keeps the member's IP address.
+            if known.machine.properties.get("interface") != member.machine.properties.get("interface") {
+                let what = "its network interface".to_owned();
                 return Err(ChangeRefused::Pairing { member: member.address.clone(), what });
             }
             let what = match (&known.volume, &member.volume) {
@@ -692,6 +772,62 @@ mod tests {
         }
         let refused = commit(&state, &old.revision, &old, &crossed);
         assert!(matches!(refused, Err(ChangeRefused::IpCrossed { .. })), "{refused:?}");
+    }
+
+    /// Returns three managers whose machines have these fields, given as JSON.
+    fn managers_with(fields: &str) -> Spec {
+        let mut spec = three(fields);
+        let properties = serde_json::from_str(fields).expect("the fields of a machine");
+        let machine = std::sync::Arc::new(Instance { kind: "aws.Machine".to_owned(), properties });
+        spec.members.values_mut().for_each(|member| member.machine = machine.clone());
+        spec
+    }
+
+    /// Returns the message with which a commit from one network to another is refused.
+    fn refusal_of_move(from: &str, to: &str) -> Option<String> {
+        let [old, new] = [from, to].map(|network| managers_with(&format!(r#"{{"network": {network}}}"#)));
+        commit(&state_of(&old), &old.revision, &old, &new).err().map(|refusal| refusal.to_string())
+    }
+
+    #[test]
+    fn machines_cannot_move_to_another_network() {
+        let renamed = refusal_of_move(r#"{"$ref": "net"}"#, r#"{"$ref": "vpc"}"#).expect("refused");
+        assert!(
+            renamed.starts_with("managers.m1 would be in the network vpc, but the cluster runs in the network net")
+        );
+        assert!(
+            refusal_of_move(r#"{"id": {"$ref": "net.vpc.id"}}"#, r#"{"id": {"$ref": "core.net.vpc.id"}}"#).is_some()
+        );
+        assert!(refusal_of_move(r#"{"id": "vpc-1"}"#, r#"{"id": "vpc-2"}"#).is_some());
+        let another_subnet = r#"{"id": "vpc-1", "subnets": {"subnet-2": "10.0.2.0/24"}}"#;
+        assert_eq!(refusal_of_move(r#"{"id": "vpc-1"}"#, another_subnet), None);
+    }
+
+    #[test]
+    fn machines_in_an_existing_network_must_share_a_security_group() {
+        let own = |name: &str| format!(r#"{{"id": "vpc-1", "security_group": {{"$ref": "{name}.firewall.id"}}}}"#);
+        let existing = |groups: &str| format!(r#"{{"id": "vpc-1", "security_groups": {groups}}}"#);
+        assert!(refusal_of_move(&own("net"), &own("vpc")).is_some());
+        assert!(refusal_of_move(&existing(r#"["sg-1"]"#), &existing(r#"["sg-2"]"#)).is_some());
+        assert_eq!(refusal_of_move(&existing(r#"["sg-1"]"#), &existing(r#"["sg-1", "sg-2"]"#)), None);
+    }
+
+    #[test]
+    fn rollback_returns_to_the_network_that_the_managers_still_run_in() {
+        let old = managers_with(r#"{"network": {"$ref": "net"}}"#);
+        let moved = managers_with(r#"{"network": {"$ref": "vpc"}}"#);
+        let mut state = state_of(&moved);
+        state.last_good.insert("managers".to_owned(), old.revision.clone());
+        assert!(commit(&state, &moved.revision, &moved, &old).is_ok());
+        state.last_good.insert("managers".to_owned(), moved.revision.clone());
+        assert!(matches!(commit(&state, &moved.revision, &moved, &old), Err(ChangeRefused::Network { .. })));
+    }
+
+    #[test]
+    fn member_keeps_its_network_interface() {
+        let (old, new) = (managers_with(r#"{"interface": {"$ref": "entry"}}"#), managers_with("{}"));
+        let refused = commit(&state_of(&old), &old.revision, &old, &new);
+        assert!(matches!(refused, Err(ChangeRefused::Pairing { what, .. }) if what == "its network interface"));
     }
 
     #[test]

@@ -539,10 +539,16 @@ pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
         }
         ChangeRefused::ServiceSize { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
             .with_help("add the script to the group; the page \"Stateful services\" of the documentation describes it"),
+        ChangeRefused::Network { .. } => OperatorError::new(codes::CHANGE_REFUSED, message).with_help(
+            "give the network its former name and settings; if you rename it or move it into a component, it is a new \
+             network. To use a new network, create another cluster in it",
+        ),
+        ChangeRefused::GroupRole { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
+            .with_help("add a group with another name for the new role"),
+        ChangeRefused::OtherCluster { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
+            .with_help("write the committed value again; it cannot change while the cluster exists"),
         ChangeRefused::NothingChanged
-        | ChangeRefused::ServiceRole { .. }
         | ChangeRefused::Destroying
-        | ChangeRefused::OtherCluster { .. }
         | ChangeRefused::OrderImpossible { .. }
         | ChangeRefused::OverlayPool { .. }
         | ChangeRefused::Resource { .. } => OperatorError::new(codes::CHANGE_REFUSED, message),

@@ -116,7 +116,7 @@ impl Operator {
                 self.candidates(&cluster_claim.uid, None, Some(&inventory)).await
             }
         };
-        match self.reach(&members).await {
+        match self.reach_any_manager(&members).await {
             Ok(reached) => Ok(reached),
             // A destroyed cluster has no manager.
             Err(error) => Err(self.if_destroyed(spec).await.unwrap_or(error)),

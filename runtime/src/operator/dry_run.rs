@@ -83,6 +83,15 @@ pub struct Refusal {
     pub code: String,
     /// The reason.
     pub why: String,
+    /// The suggested fix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub help: Option<String>,
+}
+
+impl From<OperatorError> for Refusal {
+    fn from(error: OperatorError) -> Self {
+        Self { code: error.code.to_owned(), why: error.message, help: error.help }
+    }
 }
 
 /// Plans the creation of a cluster, before any request was sent.
@@ -137,7 +146,7 @@ impl Operator {
             refused => refused,
         };
         if let Err(error) = checked {
-            planned.refused = Some(Refusal { code: error.code.to_owned(), why: error.message });
+            planned.refused = Some(error.into());
         }
         planned
     }
@@ -245,7 +254,7 @@ impl Operator {
                             inventory,
                             Plan::default(),
                         );
-                        shown.refused = Some(Refusal { code: error.code.to_owned(), why: error.message });
+                        shown.refused = Some(error.into());
                         return shown;
                     }
                 }

@@ -78,6 +78,22 @@ impl Operator {
         })
     }
 
+    /// Like [`Self::reach`]. If none of `candidates` answers, tries the other machines with the volume of a manager: the file may have renamed or
+    /// replaced all managers.
+    pub(super) async fn reach_any_manager(&self, candidates: &[Address]) -> Result<Reached, OperatorError> {
+        let error = match self.reach(candidates).await {
+            Err(error) if self.backend.only_reachable_member().is_none() && !self.backend.is_provider_api_only() => {
+                error
+            }
+            result => return result,
+        };
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Err(error) };
+        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else { return Err(error) };
+        let mut others = self::candidates(None, Some(&inventory));
+        others.retain(|member| !candidates.contains(member) && inventory.volume_of(member).is_some_and(|it| it.formed));
+        self.reach(&others).await.map_err(|_| error)
+    }
+
     async fn ask(&self, via: &Address) -> Result<Reached, String> {
         let context = self.backend.context_of(via);
         let time_limit = self.time_limit();

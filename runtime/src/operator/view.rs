@@ -129,7 +129,7 @@ impl Operator {
             None => self.list(&claimed.uid, None).await.ok(),
         };
         let candidates = self.candidates(&claimed.uid, spec, first.as_ref()).await;
-        let reached = self.reach(&candidates).await;
+        let reached = self.reach_any_manager(&candidates).await;
         let mut specs = Specs::new();
         let mut swarm = Err(reached.as_ref().err().map(|error| error.in_one_line()).unwrap_or_default());
         let (mut cluster_state, mut leader) = (None, None);
