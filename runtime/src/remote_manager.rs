@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use kit_model::{
-    Address, Admission, Call, ClusterState, ClusterUid, CommitResult, LeaderDetector, Leadership, MachineState,
+    Address, Admission, Call, ClusterState, ClusterUid, CommitResult, IpNet, LeaderDetector, Leadership, MachineState,
     Outcome, Provider, ProviderError, RevisionId, StateStore, StateVersion, StoreError, SwarmControl, SwarmView,
     Versioned,
 };
@@ -99,6 +99,10 @@ impl<M: RemoteManager> LeaderDetector for Connected<M> {
 impl<M: RemoteManager> SwarmControl for Connected<M> {
     async fn nodes(&self) -> Result<SwarmView, String> {
         self.0.manager().await?.nodes().await
+    }
+
+    async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
+        self.0.manager().await?.overlay_pools().await
     }
 
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome {

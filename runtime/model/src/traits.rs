@@ -159,9 +159,7 @@ pub trait SwarmControl: Send + Sync {
     async fn nodes(&self) -> Result<SwarmView, String>;
 
     /// Returns the address pools of overlay networks. Empty if they are not known.
-    async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
-        Ok(Vec::new())
-    }
+    async fn overlay_pools(&self) -> Result<Vec<IpNet>, String>;
 
     /// Sends a request for which [`crate::Action::is_for_swarm`] is true.
     async fn send(&self, call: &Call, admission: Admission<'_>) -> Outcome;

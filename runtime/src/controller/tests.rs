@@ -104,6 +104,10 @@ impl LeaderDetector for World {
 
 #[async_trait]
 impl SwarmControl for World {
+    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, String> {
+        Ok(Vec::new())
+    }
+
     async fn nodes(&self) -> Result<SwarmView, String> {
         Err("no quorum".to_owned())
     }

@@ -66,6 +66,10 @@ impl LeaderDetector for World {
 
 #[async_trait]
 impl SwarmControl for World {
+    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, String> {
+        Ok(Vec::new())
+    }
+
     async fn nodes(&self) -> Result<SwarmView, String> {
         Ok(self.nodes.lock().unwrap().clone())
     }

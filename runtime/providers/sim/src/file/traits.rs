@@ -242,6 +242,10 @@ impl LeaderDetector for SimMember {
 
 #[async_trait]
 impl SwarmControl for SimMember {
+    async fn overlay_pools(&self) -> Result<Vec<kit_model::IpNet>, String> {
+        Ok(Vec::new())
+    }
+
     async fn nodes(&self) -> Result<SwarmView, String> {
         self.query_cloud(SimCloud::nodes).map_err(|error| error.to_string())?
     }
