@@ -411,7 +411,7 @@ struct UnavailableProvider(OperatorError);
 
 impl UnavailableProvider {
     fn provider_error(&self) -> ProviderError {
-        ProviderError { code: self.0.code.to_owned(), message: self.0.message.clone() }
+        ProviderError::new(self.0.code, &self.0.message).permanent()
     }
 }
 

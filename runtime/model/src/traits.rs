@@ -28,6 +28,22 @@ pub struct ProviderError {
     pub code: String,
     /// Message.
     pub message: String,
+    /// True if the request fails again until a person removes the cause, such as a missing permission.
+    pub is_permanent: bool,
+}
+
+impl ProviderError {
+    /// Returns an error that may end by itself.
+    #[must_use]
+    pub fn new(code: impl Into<String>, message: impl Into<String>) -> Self {
+        Self { code: code.into(), message: message.into(), is_permanent: false }
+    }
+
+    /// Marks the error as one that a retry does not change.
+    #[must_use]
+    pub fn permanent(self) -> Self {
+        Self { is_permanent: true, ..self }
+    }
 }
 
 impl fmt::Display for ProviderError {

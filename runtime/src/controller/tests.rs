@@ -61,7 +61,7 @@ impl Provider for World {
     }
 
     async fn list(&self, _: &ClusterUid, _: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        Err(ProviderError { code: "Throttled".to_owned(), message: "slower".to_owned() })
+        Err(ProviderError::new("Throttled", "slower"))
     }
 
     async fn send(&self, _: &ClusterUid, call: &Call, admission: Admission<'_>) -> Outcome {

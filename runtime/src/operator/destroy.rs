@@ -10,12 +10,21 @@ use kit_model::{
 use kit_planner::RetryTracker;
 use tokio::time::{Instant, sleep};
 
+use super::apply::check_not_fatal;
+use super::hosts::host_problem;
 use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;
 
 /// Timeout of a destruction. Machines may take some minutes to terminate.
 const TIME_LIMIT: Duration = Duration::from_secs(1800);
+
+/// Timeout for the deletion of all resources. A NAT gateway or a load balancer keeps its subnet in use for some minutes. After that,
+/// something outside of the cluster uses it.
+const RESOURCES_TIME_LIMIT: Duration = Duration::from_secs(600);
+
+/// Advice after an error in the middle of a destruction.
+const CONTINUE: &str = "correct this, and run the same command again to continue";
 
 /// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -138,17 +147,38 @@ impl Operator {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
         check_volumes(volumes, &self.list_complete(&cluster_claim.uid, spec).await?)?;
         self.stop_healing(&cluster_claim.uid, spec, progress).await?;
+        let machines = self.tear_down(&cluster_claim.uid, spec, progress).await?;
+        let (removed, kept) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
+        if kept.is_empty() {
+            // While a volume exists, the name stays claimed: a new cluster with this name could not use the volume.
+            self.call_provider(self.backend.provider().release_cluster(self.backend.cluster(), &cluster_claim.uid))
+                .await?;
+        }
+        Ok(Destroyed { machines, removed, kept })
+    }
+
+    /// Terminates the machines, and then deletes the resources. Returns the number of terminated machines.
+    async fn tear_down(&self, uid: &ClusterUid, spec: &Spec, progress: &dyn Progress) -> Result<usize, OperatorError> {
         let mut attempts = RetryTracker::default();
         // A resource that is still in use is deleted again after a pause.
         let pause = Duration::from_millis(self.backend.policy().backoff_ms);
         let mut requested_at: BTreeMap<Address, Instant> = BTreeMap::new();
-        let deadline = Instant::now() + TIME_LIMIT;
+        let mut deadline = Instant::now() + TIME_LIMIT;
         let mut ended = BTreeSet::new();
+        let mut last_error = None;
         loop {
-            let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
+            let inventory = self.list(uid, Some(spec)).await?;
             let left = kit_planner::plan_teardown(spec, &inventory);
+            if left.steps.is_empty() && left.blocked.is_empty() && left.resources.is_empty() {
+                return Ok(ended.len());
+            }
+            check_hosts_answer(&inventory)?;
+            // All other requests of the round are sent first, so that one protected machine does not keep the others running.
+            let mut permanent = Vec::new();
             for step in &left.steps {
-                if self.send(&cluster_claim.uid, step, &mut attempts, progress).await == Some(Outcome::Done) {
+                let outcome = self.send(uid, step, &mut attempts, progress).await;
+                permanent.extend(check_not_fatal(step, outcome.as_ref()).err().map(|error| error.message));
+                if outcome == Some(Outcome::Done) {
                     ended.insert(step.address.clone());
                 }
             }
@@ -157,37 +187,36 @@ impl Operator {
                     continue;
                 }
                 requested_at.insert(address.clone(), Instant::now());
+                deadline = deadline.min(Instant::now() + RESOURCES_TIME_LIMIT);
                 progress.step(&format!("{address}: delete"));
-                if let Err(error) =
-                    self.call_provider(self.backend.provider().remove_resource(&cluster_claim.uid, address)).await
-                {
-                    progress.step(&format!("{address}: {error}"));
+                let provider = self.backend.provider();
+                if let Err(error) = self.within_time_limit(provider.remove_resource(uid, address)).await {
+                    let message = format!("{address}: cannot delete: {error}");
+                    progress.step(&message);
+                    permanent.extend(error.is_permanent.then(|| message.clone()));
+                    last_error = Some(message);
                 }
             }
-            if left.steps.is_empty() && left.blocked.is_empty() && left.resources.is_empty() {
-                break;
+            if !permanent.is_empty() {
+                let why = format!("the provider refuses to destroy a part of {}", self.backend.cluster());
+                return Err(OperatorError::new(codes::PROVIDER_SILENT, why).with_causes(permanent).with_help(CONTINUE));
             }
-            let waits = match left.blocked.first() {
-                Some(blocked) => blocked.reason.to_string(),
-                None => "the termination of its machines".to_owned(),
+            let waits = match (left.blocked.first(), left.resources.first()) {
+                (Some(blocked), _) => blocked.reason.to_string(),
+                (None, Some(address)) => format!("the deletion of {address}"),
+                (None, None) => "the termination of its machines".to_owned(),
             };
             progress.waits_for(&self.translate(&waits));
             if Instant::now() >= deadline {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,
-                    format!("not finished after {} min; waiting for {waits}", TIME_LIMIT.as_secs() / 60),
+                    format!("not finished in time; waiting for {waits}"),
                 )
-                .with_help("run the same command again to continue"));
+                .with_causes(last_error.into_iter().collect())
+                .with_help(CONTINUE));
             }
             sleep(POLL_INTERVAL).await;
         }
-        let (removed, kept) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
-        if kept.is_empty() {
-            // While a volume exists, the name stays claimed: a new cluster with this name could not use the volume.
-            self.call_provider(self.backend.provider().release_cluster(self.backend.cluster(), &cluster_claim.uid))
-                .await?;
-        }
-        Ok(Destroyed { machines: ended.len(), removed, kept })
     }
 
     /// Commits the destruction, and waits until the last lease has expired. If no manager runs, nothing can be committed or repaired.
@@ -247,12 +276,15 @@ impl Operator {
             // The volume may still be attached to the terminated machine.
             let deadline = Instant::now() + self.time_limit();
             loop {
-                match self.call_provider(self.backend.provider().remove_volume(uid, &volume.id)).await {
+                let may_retry = matches!(volume.state, VolumeState::Held(_)) && Instant::now() < deadline;
+                match self.within_time_limit(self.backend.provider().remove_volume(uid, &volume.id)).await {
                     Ok(()) => break,
-                    Err(_) if matches!(volume.state, VolumeState::Held(_)) && Instant::now() < deadline => {
-                        sleep(POLL_INTERVAL).await;
+                    Err(error) if may_retry && !error.is_permanent => sleep(POLL_INTERVAL).await,
+                    Err(error) => {
+                        let why = format!("the deletion of volume {} is not confirmed: {error}", volume.id);
+                        return Err(OperatorError::new(codes::PROVIDER_SILENT, why)
+                            .with_help("`kitc status` shows which volumes still exist"));
                     }
-                    Err(error) => return Err(error),
                 }
             }
             removed.push(volume.id.clone());
@@ -276,6 +308,19 @@ fn check_volumes(volumes: &BTreeSet<VolumeId>, inventory: &Inventory) -> Result<
         }
     }
     Ok(())
+}
+
+/// Fails if the only machines that are left are on hosts that do not answer. Kit cannot stop those.
+fn check_hosts_answer(inventory: &Inventory) -> Result<(), OperatorError> {
+    let left = || inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
+    if left().next().is_none() || !left().all(|machine| inventory.is_unreachable(&machine.id)) {
+        return Ok(());
+    }
+    let members = left().map(|machine| &machine.ownership.address);
+    let problems = members.filter_map(|member| Some(format!("{member}: {}", host_problem(inventory, member)?)));
+    Err(OperatorError::new(codes::NOT_ALL_SEEN, "Docker is stopped on all hosts, except those that do not answer")
+        .with_causes(problems.collect())
+        .with_help("if these hosts return, run the same command again to stop Docker there"))
 }
 
 /// Error for an incomplete listing.
@@ -308,7 +353,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn volume_of_a_silent_host_cannot_be_named() {
+    fn silent_host_ends_the_destruction_and_keeps_its_volume() {
         let (uid, address, content) = ("u".into(), "managers.m1".into(), "c".into());
         let ownership = OwnershipTags { uid, address, generation: Generation(0), content, token: Token::new("t") };
         let machine =
@@ -320,6 +365,7 @@ mod tests {
 
         let problem = HostProblem::Unreachable { why: "timeout".to_owned(), has_power: false };
         inventory.problems.insert("host".into(), problem);
+        assert_eq!(check_hosts_answer(&inventory).unwrap_err().causes, ["managers.m1: host does not answer (timeout)"]);
         let error = check_volumes(&named, &inventory).unwrap_err();
         assert_eq!(error.message, "cannot delete the volume of managers.m1: its host does not answer");
     }

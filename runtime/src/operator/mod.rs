@@ -123,14 +123,18 @@ impl Operator {
         &self,
         question: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T, OperatorError> {
+        let answer = self.within_time_limit(question).await;
+        answer.map_err(|error| OperatorError::new(codes::PROVIDER_SILENT, error.to_string()))
+    }
+
+    /// Returns the provider's answer. After a timeout, a request that changes something may still take effect.
+    async fn within_time_limit<T>(
+        &self,
+        request: impl Future<Output = Result<T, ProviderError>>,
+    ) -> Result<T, ProviderError> {
         let time_limit = self.time_limit();
-        match timeout(time_limit, question).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(error)) => Err(OperatorError::new(codes::PROVIDER_SILENT, error.to_string())),
-            Err(_) => Err(OperatorError::new(
-                codes::PROVIDER_SILENT,
-                format!("the provider did not answer within {} s", time_limit.as_secs()),
-            )),
-        }
+        let silent =
+            |_| ProviderError::new("", format!("the provider did not answer within {} s", time_limit.as_secs()));
+        timeout(time_limit, request).await.map_err(silent)?
     }
 }

@@ -65,7 +65,7 @@ pub(crate) struct SshProvider {
 }
 
 pub(super) fn error(message: impl Into<String>) -> ProviderError {
-    ProviderError { code: String::new(), message: message.into() }
+    ProviderError::new("", message)
 }
 
 impl SshProvider {

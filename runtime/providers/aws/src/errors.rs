@@ -198,8 +198,10 @@ impl Failure {
     /// Error of a request that only reads.
     pub(crate) fn into_provider(self) -> ProviderError {
         match self {
-            Self::Answered { code, message, .. } => ProviderError { code, message },
-            Self::Silent(message) => ProviderError { code: String::new(), message },
+            Self::Answered { code, message, meaning } => {
+                ProviderError { code, message, is_permanent: meaning == Refused(ErrorClass::Fatal) }
+            }
+            Self::Silent(message) => ProviderError::new("", message),
         }
     }
 
@@ -248,7 +250,7 @@ pub(crate) fn refused(class: ErrorClass, code: &str, message: impl Into<String>)
 }
 
 pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {
-    ProviderError { code: code.to_owned(), message: message.into() }
+    ProviderError::new(code, message)
 }
 
 #[cfg(test)]

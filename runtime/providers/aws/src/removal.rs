@@ -106,7 +106,7 @@ impl Connection {
                 }
                 call!(ec2.delete_network_interface().network_interface_id(id))
             }
-            _ => Err(failed("UnknownKind", format!("this version of kitc cannot delete {id}"))),
+            _ => Err(failed("UnknownKind", format!("this version of kitc cannot delete {id}")).permanent()),
         }
     }
 }

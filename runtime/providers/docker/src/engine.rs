@@ -209,7 +209,7 @@ impl EngineError {
 }
 
 pub(crate) fn failed(code: &str, message: impl Into<String>) -> ProviderError {
-    ProviderError { code: code.to_owned(), message: message.into() }
+    ProviderError::new(code, message)
 }
 
 pub(crate) fn refusal(class: ErrorClass, code: &str, message: impl Into<String>) -> CallError {

@@ -139,7 +139,7 @@ impl Engine {
                 Ok(()) | Err(EngineError::Answered(404, _)) => {}
                 Err(EngineError::Answered(403, message)) => {
                     let why = format!("{address} has containers that do not belong to the cluster: {message}");
-                    return Err(failed("InUse", why));
+                    return Err(failed("InUse", why).permanent());
                 }
                 Err(error) => return Err(error.into_provider()),
             }

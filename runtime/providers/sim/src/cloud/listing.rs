@@ -18,7 +18,7 @@ use crate::records::{
 const MISSING_PERCENT: u64 = 40;
 
 fn failed(code: &str, message: impl Into<String>) -> ProviderError {
-    ProviderError { code: code.to_owned(), message: message.into() }
+    ProviderError::new(code, message)
 }
 
 impl SimCloud {

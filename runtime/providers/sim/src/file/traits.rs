@@ -48,7 +48,7 @@ impl SimFile {
 
 impl From<SimFileError> for ProviderError {
     fn from(error: SimFileError) -> Self {
-        Self { code: "SimFile".to_owned(), message: error.to_string() }
+        Self::new("SimFile", error.to_string())
     }
 }
 
