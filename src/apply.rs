@@ -431,6 +431,7 @@ impl Apply {
                         Err(error) => return Err(error),
                     }
                 } else {
+                    operator.repair_revision(revision, &*shown).await?;
                     operator.remember(&cluster_state, Some(&revision.bytes)).await;
                     operator.update_resources(&revision.spec, &revision.spec, &*shown).await?;
                 }

@@ -125,10 +125,12 @@ impl CompiledForCluster {
 
     /// Fails if the plan has another base than the revision that values were kept from: they would undo the changes in between.
     pub(crate) fn check_base_revision(&self, planned: &DryRun) -> Result<(), Failure> {
-        let Some(base) = planned.base.as_ref().filter(|base| self.kept_from.as_ref() != Some(base)) else {
-            return Ok(());
+        let is_other = |base: &&RevisionId| self.kept_from.as_ref() != Some(base) && **base != planned.revision;
+        let Some(base) = planned.base.as_ref().filter(is_other) else { return Ok(()) };
+        let why = match self.kept_from {
+            Some(_) => format!("revision {} was committed in the meantime", base.short()),
+            None => format!("revision {} is committed, but was not available when this command began", base.short()),
         };
-        let why = format!("revision {} was committed in the meantime", base.short());
         Err(Failure::new(Code(kit_runtime::codes::BASE_MOVED), why).with_help("run the same command again"))
     }
 

@@ -22,7 +22,7 @@ use crate::error::OperatorError;
 use crate::event_log::{EventLog, EventSink};
 use crate::join_service::{EventReporter, JoinService};
 use crate::machine::{ENGINE_STATE, ThisMachine, controller_file_path};
-use crate::operator::Revision;
+use crate::operator::{Revision, damaged};
 use crate::providers::ProviderAccess;
 use crate::ssh_tunnel::SshTunnel;
 use crate::state_directory::StateDirectory;
@@ -73,10 +73,18 @@ impl ManagerBackend {
             EngineLocation::Remote(tunnel) => (tunnel.engine(), Arc::new(RemoteMachine), Some(tunnel)),
         };
         let at = tunnel.as_ref().map_or_else(|| "this machine".to_owned(), |tunnel| tunnel.to().to_owned());
-        // The error names the socket.
-        let silent = |why: String| {
-            OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
-                .with_help("run `docker info` there: it must show a Swarm with a leader")
+        let silent = |why: String| match &tunnel {
+            // The error names the local end of the tunnel, which means nothing to the operator.
+            Some(tunnel) => {
+                let why = why.replace(&tunnel.engine().socket().display().to_string(), tunnel.to());
+                OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(format!(
+                    "`docker --host {} info` must show a Swarm with a leader, and your user there must be in the group \
+                     docker. Without a leader, use `kitc status FILE` without --via",
+                    tunnel.to()
+                ))
+            }
+            None => OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
+                .with_help("`docker info` must show a Swarm with a leader"),
         };
         let identity = engine.identity(DOCKER_TIMEOUT).await.map_err(|error| silent(error.to_string()))?;
         let no_manager = |why: &str| {
@@ -93,7 +101,12 @@ impl ManagerBackend {
         };
         let unfit = |error: kit_swarm::InvalidUid| no_manager(&format!("has an invalid cluster state: {error}"));
         let manager = ManagerEngine::new(engine, uid, services::engine_of_this_machine()).map_err(unfit)?;
-        let graph = committed(&manager).await.map_err(|error| silent(error.to_string()))?;
+        let graph = committed(&manager).await.map_err(|error| match error.code {
+            codes::NO_MANAGER_ANSWERS => silent(error.message),
+            _ => error.with_help(
+                "on a manager, `sudo kitc apply FILE` stores it again, if you give it the same file and parameters",
+            ),
+        })?;
         let from = if tunnel.is_none() { ProviderAccess::Manager } else { ProviderAccess::Operator };
         // A manager without the label of its member can answer, too.
         let member = identity.address.unwrap_or_else(|| Address::from("this-manager"));
@@ -246,12 +259,16 @@ async fn cached(directory: &Path, made: &BootDocument) -> Option<Graph> {
 }
 
 /// Returns the committed graph.
-async fn committed(manager: &ManagerEngine) -> Result<Graph, StoreError> {
-    let corrupt = |why: String| StoreError::Corrupt(why);
-    let nothing = || StoreError::Unavailable("the cluster state is missing from the Swarm".to_owned());
-    let cluster_state = manager.cluster_state().await?.ok_or_else(nothing)?;
-    let bytes = manager.revision(&cluster_state.value.revision).await?;
-    Graph::from_bytes(&bytes).map_err(|error| corrupt(error.to_string()))
+async fn committed(manager: &ManagerEngine) -> Result<Graph, OperatorError> {
+    let silent = |error: StoreError| OperatorError::new(codes::NO_MANAGER_ANSWERS, error.to_string());
+    let nothing = || silent(StoreError::Unavailable("the cluster state is missing from the Swarm".to_owned()));
+    let revision = manager.cluster_state().await.map_err(silent)?.ok_or_else(nothing)?.value.revision;
+    match manager.revision(&revision).await {
+        Ok(bytes) => Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string())),
+        Err(StoreError::Corrupt(why)) => Err(damaged(&revision, &why)),
+        Err(StoreError::NoRevision(_)) => Err(damaged(&revision, "the Swarm no longer has it")),
+        Err(error) => Err(silent(error)),
+    }
 }
 
 #[async_trait]

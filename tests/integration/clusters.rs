@@ -989,3 +989,17 @@ fn changes_that_cannot_work_are_refused_with_advice() {
         }
     }
 }
+
+#[test]
+fn damaged_revision_is_reported_and_stored_again() {
+    let cluster = Cluster::applied();
+    let cloud = cluster.path(".kit/sim/demo/cloud.json");
+    copied_with(&cloud, &cloud, r#"\"version\":1,"#, r#"\"version\":1"#);
+    for cache in ["operator", "members"] {
+        std::fs::remove_dir_all(cluster.path(".kit/sim/demo").join(cache)).expect("a cache");
+    }
+    let error = error_of(&cluster, &["plan", FILE, "--set", "size=5"]);
+    assert!(error.contains("KIT8017") && error.contains("is damaged"), "{error}");
+    cluster.ok(&["apply", FILE, "--yes"]);
+    cluster.ok(&["plan", FILE, "--set", "size=5"]);
+}

@@ -11,7 +11,8 @@ use std::time::Duration;
 use kit_graph::{Graph, Instance};
 use kit_model::{
     Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid, Commit, Condition,
-    ErrorClass, Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, Spec, Step, Volume, VolumeSource,
+    ErrorClass, Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, Spec, Step, StoreError, Volume,
+    VolumeSource,
 };
 use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
 use kit_swarm::failpoints::{Point, fail_point};
@@ -306,13 +307,17 @@ impl Revision {
         Ok(Self { spec: Arc::new(spec), bytes: graph.to_canonical_bytes().into() })
     }
 
+    /// Parses the graph.
+    pub(super) fn graph(&self) -> Result<Graph, OperatorError> {
+        Graph::from_bytes(&self.bytes).map_err(|error| damaged(&self.spec.revision, &error.to_string()))
+    }
+
     /// Returns the part of the revision with which a cluster can be created: the managers and all resources. A commit adds the other groups.
     ///
     /// # Errors
     /// If that part cannot be applied.
     pub fn managers_only(&self) -> Result<Self, OperatorError> {
-        let mut graph =
-            Graph::from_bytes(&self.bytes).map_err(|error| unreadable(&self.spec.revision, &error.to_string()))?;
+        let mut graph = self.graph()?;
         graph.groups.retain(|group| self.spec.leader.as_ref() == Some(&group.name));
         // Outputs may refer to the other groups.
         graph.outputs.clear();
@@ -391,7 +396,7 @@ impl Operator {
     pub async fn stored_revision(&self, revision: &RevisionId) -> Result<Revision, OperatorError> {
         let reached = self.reach_for(None).await?;
         let bytes = self.revision_at(&reached, revision).await?;
-        let spec = spec_of(&bytes, revision).map_err(|why| unreadable(revision, &why))?;
+        let spec = spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?;
         Ok(Revision { spec: Arc::new(spec), bytes })
     }
 
@@ -403,7 +408,7 @@ impl Operator {
         let reached = self.reach_for(None).await?;
         let revision = reached.cluster_state.as_ref().ok_or_else(|| self.not_formed())?.value.revision.clone();
         let bytes = self.revision_at(&reached, &revision).await?;
-        let graph = Graph::from_bytes(&bytes).map_err(|error| unreadable(&revision, &error.to_string()))?;
+        let graph = Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))?;
         Ok((revision, graph))
     }
 
@@ -497,7 +502,7 @@ impl Operator {
     /// Returns the specification of a stored revision, with the current counts.
     pub(crate) async fn spec_at(&self, reached: &Reached, revision: &RevisionId) -> Result<Arc<Spec>, OperatorError> {
         let bytes = self.revision_at(reached, revision).await?;
-        let spec = Arc::new(spec_of(&bytes, revision).map_err(|why| unreadable(revision, &why))?);
+        let spec = Arc::new(spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?);
         Ok(reached.cluster_state.as_ref().map(|cluster_state| spec.scaled(&cluster_state.value)).unwrap_or(spec))
     }
 
@@ -506,16 +511,38 @@ impl Operator {
         reached: &Reached,
         revision: &RevisionId,
     ) -> Result<Arc<[u8]>, OperatorError> {
+        let unreadable = |why: &str| {
+            OperatorError::new(codes::NO_MANAGER_ANSWERS, format!("cannot read revision {}: {why}", revision.short()))
+        };
         match timeout(self.time_limit(), reached.store().revision(revision)).await {
             Ok(Ok(bytes)) => Ok(bytes),
-            Ok(Err(error)) => Err(unreadable(revision, &error.to_string())),
-            Err(_) => Err(unreadable(revision, "the Swarm did not answer in time")),
+            Ok(Err(StoreError::Corrupt(why))) => Err(damaged(revision, &why)),
+            Ok(Err(StoreError::NoRevision(_))) => Err(damaged(revision, "the Swarm no longer has it")),
+            Ok(Err(error)) => Err(unreadable(&error.to_string())),
+            Err(_) => Err(unreadable("the Swarm did not answer in time")),
         }
+    }
+
+    /// Stores the committed revision again if its copy in the Swarm is damaged.
+    ///
+    /// # Errors
+    /// If no manager answers, or the copy stays damaged.
+    pub async fn repair_revision(&self, revision: &Revision, progress: &dyn Progress) -> Result<(), OperatorError> {
+        let (reached, id) = (self.reach_for(Some(&revision.spec)).await?, &revision.spec.revision);
+        if self.spec_at(&reached, id).await.is_ok() {
+            return Ok(());
+        }
+        self.put(&reached, id, &revision.bytes).await?;
+        self.spec_at(&reached, id).await.map_err(|error| OperatorError { help: None, ..error })?;
+        progress.step(&format!("stored revision {} again", id.short()));
+        Ok(())
     }
 }
 
-fn unreadable(revision: &RevisionId, why: &str) -> OperatorError {
-    OperatorError::new(codes::STATE_UNREADABLE, format!("cannot read revision {revision}: {why}"))
+/// Returns the error of a stored revision that the Swarm returns in an unusable state.
+pub(crate) fn damaged(revision: &RevisionId, why: &str) -> OperatorError {
+    OperatorError::new(codes::STATE_UNREADABLE, format!("the stored revision {} is damaged: {why}", revision.short()))
+        .with_help("`kitc apply FILE` stores the committed revision again, if you give it the same file and parameters")
 }
 
 /// Converts a refused change to an error with a code.

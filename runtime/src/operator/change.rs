@@ -123,7 +123,12 @@ impl Operator {
         }
     }
 
-    async fn put(&self, reached: &super::Reached, revision: &RevisionId, bytes: &[u8]) -> Result<(), OperatorError> {
+    pub(super) async fn put(
+        &self,
+        reached: &super::Reached,
+        revision: &RevisionId,
+        bytes: &[u8],
+    ) -> Result<(), OperatorError> {
         let time_limit = self.time_limit();
         // The ID is the hash of the configuration. The origin of its values is not part of the hash, and may differ in the stored revision.
         if let Ok(Ok(kept)) = timeout(time_limit, reached.store().revision(revision)).await

@@ -152,7 +152,21 @@ impl Operator {
     }
 
     async fn plan_commit(&self, new: &Revision) -> Result<DryRun, OperatorError> {
-        let view = self.view(Some(&new.spec)).await?;
+        let mut view = self.view(Some(&new.spec)).await?;
+        let mut repair = None;
+        if let Some(base) = view.cluster_state.as_ref().map(|cluster_state| cluster_state.value.revision.clone())
+            && view.committed().is_none()
+        {
+            let spec = match self.stored_revision(&base).await {
+                Ok(stored) => stored.spec,
+                Err(error) if base == new.spec.revision && error.code == crate::codes::STATE_UNREADABLE => {
+                    repair = Some(format!("{}; `kitc apply` with this file stores it again", error.message));
+                    Arc::clone(&new.spec)
+                }
+                Err(error) => return Err(error),
+            };
+            view.specs.insert(spec);
+        }
         let inventory =
             view.inventory.as_ref().map_err(|why| OperatorError::new(crate::codes::PROVIDER_SILENT, why.clone()))?;
         if !kit_planner::is_formed(inventory) {

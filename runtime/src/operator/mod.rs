@@ -39,8 +39,8 @@ use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
 use tokio::time::timeout;
 
 pub use apply::Revision;
-pub(crate) use apply::describe_failure;
 pub use apply::{Bootstrapped, random_uid};
+pub(crate) use apply::{damaged, describe_failure};
 pub use autoscale::AutoscaleReport;
 pub use change::{Change, Changed};
 pub use changes::{ChangeKind, PlannedChange};

@@ -217,6 +217,7 @@ impl SimCloud {
             return Err(StoreError::Unavailable(TIMED_OUT.to_owned()));
         }
         let kept_ms = self.now_ms();
+        let is_graph = |bytes: &[u8]| kit_graph::Graph::from_bytes(bytes).is_ok();
         let Some(swarm) = &mut self.swarm else { return Ok(()) };
         match swarm.revisions.get_mut(revision) {
             Some(kept) if *kept.bytes == *bytes => {
@@ -225,8 +226,11 @@ impl SimCloud {
                 self.touch();
                 Ok(())
             }
-            Some(_) => Err(StoreError::Corrupt(format!("revision {revision} already exists with different content"))),
-            None => {
+            // As in a real Swarm, only a damaged revision is written again.
+            Some(kept) if is_graph(&kept.bytes) || !is_graph(bytes) => {
+                Err(StoreError::Corrupt(format!("revision {revision} already exists with different content")))
+            }
+            Some(_) | None => {
                 let kept = StoredRevision { kept_ms, bytes: Arc::from(bytes) };
                 swarm.revisions.insert(revision.clone(), kept);
                 swarm.prune(kept_ms);
