@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use kit_graph::{Graph, parse_duration_ms};
 use kit_lang::Code;
-use kit_model::{Address, Hook, Role, Spec};
+use kit_model::{Address, Hook, Spec};
 use kit_runtime::{
-    BOOT_DOCUMENT, ControllerExit, ControllerSet, DryRun, EventRecord, EventSink, Hooks, IfRunning, ManagerBackend,
-    Operator, OperatorError, Progress as _, Revision, ThisMachine,
+    BOOT_DOCUMENT, Bootstrapped, ControllerExit, ControllerSet, DryRun, EventRecord, EventSink, Hooks, IfRunning,
+    ManagerBackend, Operator, OperatorError, Progress as _, Revision, ThisMachine,
 };
 
 use crate::cluster::{ClusterArgs, block_on};
@@ -334,12 +334,11 @@ impl Apply {
                 && operator.is_formed().await?
                 && !operator.is_destroyed(&revision.spec).await
             {
-                // An earlier `apply` was interrupted after it started the cluster. The managers continue.
-                let shown = ProgressLine::new();
+                // Managers without a permission may be unable to restore their quorum, and then `--via` does not work.
                 if self.yes {
-                    update_iam_policy(&operator, revision, &shown).await;
+                    update_iam_policy(&operator, revision, &ProgressLine::new()).await;
                 }
-                return self.wait_through_provider(&operator, revision, &shown, begun, console).await;
+                return Err(operator.needs_a_manager(&revision.spec).await.into());
             }
             let planned = match self.cluster_args.find_operator(graph)? {
                 Some(operator) => operator.plan_apply(revision).await?,
@@ -378,14 +377,20 @@ impl Apply {
             let _serving = serve(listener, &operator, &revision.spec, &members)?;
             if operator.backend.is_provider_api_only() {
                 let begins = async {
-                    Ok(bootstrap_or_restart(
+                    let begun = bootstrap_or_restart(
                         &operator,
                         revision,
                         planned.restarts,
                         self.time_limit(&revision.spec),
                         &shown,
                     )
-                    .await?)
+                    .await?;
+                    if begun.created_first_manager {
+                        return Ok(());
+                    }
+                    // The Swarm has the revision of an earlier command.
+                    shown.step("the Swarm is initialized, and its managers create the other machines");
+                    Err(operator.needs_a_manager(&revision.spec).await.into())
                 };
                 let result: Result<_, Failure> = tokio::select! {
                     result = begins => result,
@@ -471,12 +476,9 @@ impl Apply {
             };
             if self.no_follow {
                 hosted.stop().await;
-                writeln!(
-                    console.out(),
-                    "cluster {} is running, and its controllers create the other machines",
-                    operator.backend.cluster()
-                )?;
-                console.flush()?;
+                let cluster = operator.backend.cluster();
+                let message = format!("cluster {cluster} is running, and its controllers create the other machines");
+                self.print_result(&message, begun, console)?;
                 self.warn_without_controller(&operator, &revision.spec, console).await?;
                 return Ok(Exit::Fine);
             }
@@ -533,7 +535,7 @@ impl Apply {
         }
     }
 
-    /// Waits for a cluster that this machine sees only through the provider's account. The managers create the other machines.
+    /// Waits for a new cluster that this machine sees only through the provider's account. The managers create the other machines.
     async fn wait_through_provider(
         &self,
         operator: &Operator,
@@ -542,40 +544,41 @@ impl Apply {
         begun: Instant,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let through = "To see and change it, add --via ssh://USER@MANAGER to each command";
-        if self.no_follow {
-            shown.finish();
-            operator.check_managers_have_revision(revision).await?;
-            writeln!(
-                console.out(),
-                "cluster {} is running, and its managers create the other machines\n{through}",
-                operator.backend.cluster()
-            )?;
-            console.flush()?;
-            return Ok(Exit::Fine);
-        }
-        let follows =
-            async { Ok(operator.wait_through_provider(revision, self.time_limit(&revision.spec), shown).await?) };
-        let result: Result<_, Failure> = tokio::select! {
+        let cluster = operator.backend.cluster();
+        let follows = async {
+            if self.no_follow {
+                operator.check_managers_have_revision(revision).await?;
+                return Ok(format!("cluster {cluster} is running, and its managers create the other machines"));
+            }
+            operator.wait_through_provider(revision, self.time_limit(&revision.spec), shown).await?;
+            // This machine cannot read the Swarm, so the message names no revision.
+            Ok(format!(
+                "the managers of cluster {cluster} are ready and its machines are running ({:.1} s)\nWorkers and services may \
+                 still be starting: `kitc status --via ssh://USER@MANAGER` shows them",
+                begun.elapsed().as_secs_f64()
+            ))
+        };
+        let result: Result<String, Failure> = tokio::select! {
             result = follows => result,
             () = interrupt::received() => Err(interrupt::failure()),
         };
         shown.finish();
-        result?;
-        if revision.spec.groups.values().all(|group| group.role == Role::Manager) {
-            print_done(operator.backend.cluster(), &revision.spec, begun.elapsed(), console)?;
-        } else {
-            let (cluster, seconds) = (operator.backend.cluster(), begun.elapsed().as_secs_f64());
-            writeln!(
-                console.out(),
-                "the managers of cluster {cluster} are ready and its machines are running (revision {}, {seconds:.1} s)\nWorkers and \
-                 services may still be starting: `kitc status --via ssh://USER@MANAGER` shows them",
-                revision.spec.revision.short()
-            )?;
-        }
-        writeln!(console.out(), "{through}")?;
-        console.flush()?;
+        let message = format!("{}\nTo see and change it, add --via ssh://USER@MANAGER to each command", result?);
+        self.print_result(&message, begun, console)?;
         Ok(Exit::Fine)
+    }
+
+    /// Prints the result of a command that has no report of the cluster.
+    fn print_result(&self, message: &str, begun: Instant, console: &mut Console) -> Result<(), Failure> {
+        match self.format {
+            Format::Human => writeln!(console.out(), "{message}")?,
+            Format::Json => {
+                let took_ms = begun.elapsed().as_millis() as u64;
+                let line = serde_json::json!({ "kind": "summary", "took_ms": took_ms, "message": message });
+                writeln!(console.out(), "{line}")?;
+            }
+        }
+        console.flush()
     }
 
     async fn summarize(
@@ -697,12 +700,12 @@ async fn bootstrap_or_restart(
     restarts: bool,
     timeout: Duration,
     shown: &ProgressLine,
-) -> Result<(), OperatorError> {
-    operator.bootstrap(revision, timeout, shown).await?;
+) -> Result<Bootstrapped, OperatorError> {
+    let bootstrapped = operator.bootstrap(revision, timeout, shown).await?;
     if restarts {
         operator.restart(&revision.spec, shown).await?;
     }
-    Ok(())
+    Ok(bootstrapped)
 }
 
 async fn update_iam_policy(operator: &Operator, revision: &Revision, shown: &ProgressLine) {

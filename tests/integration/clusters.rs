@@ -1003,3 +1003,54 @@ fn damaged_revision_is_reported_and_stored_again() {
     cluster.ok(&["apply", FILE, "--yes"]);
     cluster.ok(&["plan", FILE, "--set", "size=5"]);
 }
+
+#[test]
+fn every_command_with_json_output_prints_only_json() {
+    let cluster = Cluster::applied();
+    let wrong = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/fix.in/wrong.kit");
+    std::fs::copy(wrong, cluster.path("wrong.kit")).expect("copied");
+    let text = std::fs::read_to_string(FILE).expect("the example");
+    std::fs::write(cluster.path("tested.kit"), text + "test \"size\" { require size > 3 else \"small\" }\n")
+        .expect("written");
+    let commands: &[&[&str]] = &[
+        &["apply", "tested.kit", "--yes"],
+        &["apply", FILE, "--yes", "--no-follow"],
+        &["boot", "missing.json"],
+        &["check", "wrong.kit", "--fix"],
+        &["compile", FILE, "-o", "graph.json"],
+        &["events"],
+        &["history"],
+        &["metadata", "cat", "sim.region"],
+        &["metadata", "ls"],
+        &["metadata", "tree"],
+        &["plan", FILE, "--set", "size=5"],
+        &["simulate", FILE],
+        &["simulate", FILE, "--runs", "2"],
+        &["status"],
+        &["test", "tested.kit"],
+    ];
+    for command in commands {
+        let output = cluster.run(&[command, &["--format", "json"][..]].concat());
+        let values: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&output.stdout).into_iter().collect();
+        // Only a machine of a cluster can boot.
+        assert!(values.is_ok_and(|values| !values.is_empty() || command[0] == "boot"), "{command:?}: {output:?}");
+    }
+    for command in commands_with_json(&cluster, &[]) {
+        assert!(commands.iter().any(|tested| tested.join(" ").starts_with(&command)), "no test of `kitc {command}`");
+    }
+}
+
+/// Returns `command` and its subcommands, if their help offers `--format json`.
+fn commands_with_json(cluster: &Cluster, command: &[&str]) -> Vec<String> {
+    let help = cluster.ok(&[command, &["--help"]].concat());
+    let mut found = Vec::from_iter(help.contains("Output format: human or json").then(|| command.join(" ")));
+    found.extend(help.contains("Output format: human, json").then(|| command.join(" ")));
+    let listed = help.lines().filter_map(|line| line.strip_prefix("  ")?.split_once("  ")).map(|(name, _)| name);
+    for name in listed.filter(|name| !name.is_empty() && name.bytes().all(|it| it.is_ascii_lowercase() || it == b'-')) {
+        if !name.starts_with('-') && name != "help" && help.contains("<COMMAND>") {
+            found.extend(commands_with_json(cluster, &[command, &[name]].concat()));
+        }
+    }
+    assert!(!command.is_empty() || found.len() > 10, "{found:?}");
+    found
+}

@@ -72,14 +72,33 @@ impl Account {
 
     /// Starts to create the cluster, and waits until the first machine runs.
     fn begin(&self) -> Applying {
-        let mut command = self.command(&["apply", "cluster.kit", "--yes", "--no-follow"]);
-        let applying = Applying(command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("kitc starts"));
+        let mut command = self.command(&["apply", "cluster.kit", "--yes", "--no-follow", "--format", "json"]);
+        let applying = Applying(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("kitc starts"));
         let until = Instant::now() + TIMEOUT;
         while !self.plan().contains("its node has not joined the Swarm yet") {
             assert!(Instant::now() < until, "the first machine does not run: {}", self.plan());
             sleep(Duration::from_millis(300));
         }
         applying
+    }
+
+    /// Creates the cluster, and pretends that its first manager has initialized the Swarm. Returns the JSON output of `kitc apply`.
+    fn form(&self) -> serde_json::Value {
+        let mut applying = self.begin();
+        // The leader sets this tag once the Swarm exists.
+        self.by_hand(
+            "volume = [volume for volume in tagged(ec2.describe_volumes()['Volumes']) if volume['Attachments'] and volume['Size'] == 20][0]
+ec2.create_tags(Resources=[volume['VolumeId']], Tags=[dict(Key='kit:formed', Value='true')])",
+        );
+        assert!(applying.0.wait().expect("it ends").success());
+        serde_json::from_reader(applying.0.stdout.take().expect("a pipe")).expect("only JSON")
+    }
+
+    /// Returns the error output of a command that must fail, on one line.
+    fn error_of(&self, arguments: &[&str]) -> String {
+        let output = self.command(arguments).output().expect("kitc starts");
+        assert_eq!(output.status.code(), Some(1), "{arguments:?}: {output:?}");
+        String::from_utf8_lossy(&output.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
     /// Runs a Python script that uses the account outside of Kit. Returns the words that it prints.
@@ -142,17 +161,8 @@ lab('calls-clear')",
 #[test]
 fn apply_adds_missing_permissions_to_the_role() {
     let Some(account) = Account::of("rights") else { return };
-    let mut applying = account.begin();
-    // The leader sets this tag once the Swarm exists.
-    account.by_hand(
-        "volume = [volume for volume in tagged(ec2.describe_volumes()['Volumes']) if volume['Size'] == 20][0]
-ec2.create_tags(Resources=[volume['VolumeId']], Tags=[dict(Key='kit:formed', Value='true')])",
-    );
-    assert!(applying.0.wait().expect("it ends").success());
-    let prints = |what: &str| {
-        let output = account.ok(&["apply", "cluster.kit", "--yes", "--no-follow"]);
-        String::from_utf8_lossy(&output.stderr).contains(what)
-    };
+    account.form();
+    let prints = |what: &str| account.error_of(&["apply", "cluster.kit", "--yes"]).contains(what);
     let renewed = format!("kit-{} has all permissions that the managers need", account.name);
     assert!(!prints(&renewed), "no permission is missing");
     let role = format!("kit-{}", account.name);
@@ -166,6 +176,25 @@ iam.put_role_policy(RoleName='{role}', PolicyName='kit', PolicyDocument=json.dum
     assert!(!prints(&renewed), "the permissions are complete");
     account.by_hand("lab('fault', dict(action='iam:GetRolePolicy', code='AccessDenied', status=403))");
     assert!(prints("may lack permissions: AccessDenied"), "apply continues with a warning if it may not read the role");
+}
+
+#[test]
+fn running_cluster_is_changed_only_through_a_manager() {
+    let Some(account) = Account::of("again") else { return };
+    assert_eq!(account.form()["kind"], "summary");
+    for command in [&["apply", "--yes"][..], &["apply", "--yes", "--no-follow"], &["commit", "--yes"], &["plan"]] {
+        let error = account.error_of(&[command, &["cluster.kit", "--set", "admins=198.51.100.0/24"]].concat());
+        assert!(error.contains("KIT8030") && error.contains("--via ssh://USER@172.31.16.101"), "{error}");
+    }
+}
+
+#[test]
+fn destroy_ends_at_a_permanent_error() {
+    let Some(account) = Account::of("denied") else { return };
+    drop(account.begin());
+    let destroy = ["destroy", "cluster.kit", "--yes", &account.name];
+    account.by_hand("lab('fault', dict(action='TerminateInstances', code='OperationNotPermitted', status=400))");
+    assert!(account.error_of(&destroy).contains("the provider refuses to destroy a part"));
 }
 
 /// A security group takes several calls. Here the answer to the first is lost, and `kitc` must continue.

@@ -27,6 +27,27 @@ impl Operator {
         }
     }
 
+    /// Returns the error of a command that needs the committed revision, when only the provider can be reached.
+    pub async fn needs_a_manager(&self, spec: &Spec) -> OperatorError {
+        let cluster = self.backend.cluster();
+        let why =
+            format!("cannot compare the file with cluster {cluster}: only its managers know the committed revision");
+        let inventory = match self.cluster_claim().await {
+            Ok(Some(cluster_claim)) => self.list(&cluster_claim.uid, Some(spec)).await.ok(),
+            _ => None,
+        };
+        let running = inventory.iter().flat_map(|inventory| {
+            let is_manager = |it: &&Machine| inventory.volume_of(&it.ownership.address).is_some_and(|it| it.formed);
+            inventory.machines.iter().filter(is_manager).filter(|machine| machine.state == MachineState::Running)
+        });
+        let help = match running.filter_map(|machine| machine.ip).min() {
+            Some(ip) => format!("run the same command with `--via ssh://USER@{ip}`, or with that manager's public address"),
+            None => "run the same command with `--via ssh://USER@MANAGER`; if no manager runs, `kitc recover FILE` starts them"
+                .to_owned(),
+        };
+        OperatorError::new(codes::NOT_REACHABLE, why).with_help(format!("nothing was committed; {help}"))
+    }
+
     /// Waits until all resources and machines exist, and the managers have joined the Swarm.
     ///
     /// # Errors

@@ -35,8 +35,8 @@ const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
 pub struct Bootstrapped {
     /// The cluster's ID.
     pub uid: ClusterUid,
-    /// True if the Swarm was already initialized before.
-    pub was_formed: bool,
+    /// True if this process created the first manager, which then initialized the Swarm with the given revision.
+    pub created_first_manager: bool,
 }
 
 /// Creation of a cluster.
@@ -73,7 +73,7 @@ impl Operator {
         let total = targets_of(&revision.spec);
         let mut waits_for = String::new();
         let mut given = false;
-        let mut first = true;
+        let mut created_first_manager = false;
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
         let mut attempts = RetryTracker::default();
         loop {
@@ -84,7 +84,7 @@ impl Operator {
                         // The first manager usually deleted them already. After an error, they are deleted with the cluster.
                         let _ = self.backend.provider().forget_secrets(&uid).await;
                     }
-                    return Ok(Bootstrapped { uid, was_formed: first });
+                    return Ok(Bootstrapped { uid, created_first_manager });
                 }
                 Ok(inventory) => {
                     if let (false, Some(seed)) = (given, revision.spec.seed()) {
@@ -100,6 +100,7 @@ impl Operator {
                         // A request that was sent shortly before does not block the others.
                         sends = self.bootstrap_step(&uid, step, &mut attempts, progress, &mut waits_for).await?;
                         if sends {
+                            created_first_manager |= matches!(step.action, Action::CreateMachine(_));
                             break;
                         }
                     }
@@ -116,13 +117,11 @@ impl Operator {
                     }
                     // The next step follows at once. The same one is repeated only after a pause, because listings may lag.
                     if sends && Instant::now() < deadline {
-                        first = false;
                         continue;
                     }
                 }
                 Err(error) => waits_for = error.in_one_line(),
             }
-            first = false;
             if Instant::now() >= deadline {
                 let message = format!(
                     "the Swarm of {} was not initialized within {} s (--timeout)",

@@ -180,6 +180,9 @@ impl Operator {
                 if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await {
                     return Err(destroyed);
                 }
+                if self.backend.is_provider_api_only() {
+                    return Err(self.needs_a_manager(&new.spec).await);
+                }
                 return Err(why
                     .clone()
                     .with_help("run `kitc status`: it shows if the cluster recovers by itself, or what to do"));
