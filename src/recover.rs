@@ -3,6 +3,7 @@
 use std::io::Write as _;
 
 use clap::Args;
+use kit_lang::Code;
 use kit_model::Address;
 use kit_runtime::{Recovered, Recovery};
 
@@ -35,14 +36,21 @@ impl Recover {
     /// Shows the revision, prompts and recovers the managers.
     pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
         let tunnel = self.cluster.open_tunnel()?;
-        let operator = self.cluster.operator(console)?;
+        let operator = self.cluster.operator(console).map_err(|failure| match &failure {
+            Failure::Coded(coded) if tunnel.is_some() && coded.code == Code(kit_runtime::codes::NO_CLUSTER) => {
+                failure.with_help("add the cluster's file to the command: a Swarm without a leader cannot return it")
+            }
+            _ => failure,
+        })?;
         let desired_revision = self.cluster.desired_revision(&operator, console)?;
         let spec = &desired_revision.revision.spec;
-        if let Some(destroyed) = block_on(async { Ok(operator.if_destroyed(Some(spec)).await) })? {
-            return Err(destroyed.into());
+        let recovery = Recovery { force_new_cluster: self.force_new_cluster.as_deref().map(Address::from), tunnel };
+        // The recovery checks this again, because the answer to the prompt may take long.
+        if !self.yes {
+            block_on(async { Ok(operator.check_recovery(spec, &recovery).await?) })?;
         }
         let known = match desired_revision.is_committed {
-            true => "the last committed one",
+            true => "the last committed one that this machine knows",
             false => "from the file: this machine does not know the committed revision",
         };
         writeln!(console.out(), "using revision {}, {known}", spec.revision.short())?;
@@ -57,7 +65,6 @@ impl Recover {
         }
         let name = operator.backend.cluster();
         confirm::confirm(console, &format!("Recover the managers of {name}?"), self.yes)?;
-        let recovery = Recovery { force_new_cluster: self.force_new_cluster.as_deref().map(Address::from), tunnel };
         let shown = ProgressLine::new();
         let recovered = block_on(async {
             tokio::select! {

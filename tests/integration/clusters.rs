@@ -1005,6 +1005,17 @@ fn damaged_revision_is_reported_and_stored_again() {
 }
 
 #[test]
+fn recover_ends_if_docker_fails_on_most_managers() {
+    let cluster = Cluster::applied();
+    assert_eq!(cluster.refused(&["recover"]), "KIT8012", "no prompt for a cluster that needs no recovery");
+    cluster.ok(&["sim", "fail-docker", "managers.m1", "managers.m2"]);
+    cluster.until("loss of the quorum", |status| status["unreachable"].is_string());
+    let error = error_of(&cluster, &["recover", "--yes"]);
+    assert!(error.contains("Docker on managers.m2 does not answer"), "{error}");
+    assert!(error.contains("`kitc sim start-docker managers.m1 managers.m2`"), "{error}");
+}
+
+#[test]
 fn every_command_with_json_output_prints_only_json() {
     let cluster = Cluster::applied();
     let wrong = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/fix.in/wrong.kit");

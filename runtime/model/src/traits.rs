@@ -124,7 +124,12 @@ pub trait Provider: Send + Sync {
         _nodes: &[crate::Node],
         _step: StepLog<'_>,
     ) -> Result<(), ProviderError> {
-        Err(ProviderError { code: String::new(), message: "this provider has no hosts".to_owned() })
+        Err(ProviderError::new("", "this provider has no hosts"))
+    }
+
+    /// Returns true if volumes have the field `snapshots`.
+    fn takes_snapshots(&self) -> bool {
+        false
     }
 
     /// Returns the snapshots of a member's volumes, the newest first. None by default: not every provider takes them.

@@ -471,6 +471,7 @@ impl Operator {
             Some((None, None)) => return Err(refused(ChangeRefused::NoSuchAddress { address: address.clone() })),
             Some((_, None)) if address.slot().is_some() => "only members have volumes",
             Some((_, None)) => "it has no volume",
+            Some(_) if !self.backend.provider().takes_snapshots() => "the provider of this cluster takes none",
             Some((_, Some(volume))) if volume.snapshots.is_none() => "add `snapshots = { every = 24h }` to its volume",
             Some(_) | None => "the first one is taken after the time in `every`",
         };

@@ -7,11 +7,10 @@ use std::time::Duration;
 use kit_model::{
     Address, ClusterUid, Inventory, LeaseState, Machine, MachineId, Outcome, SnapshotId, Spec, VolumeId, VolumeState,
 };
-use kit_planner::RetryTracker;
+use kit_planner::{RetryTracker, host_problem};
 use tokio::time::{Instant, sleep};
 
 use super::apply::check_not_fatal;
-use super::hosts::host_problem;
 use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;

@@ -34,6 +34,8 @@ pub(super) enum ElectionAbility {
     Unknown(Option<String>),
     /// They can elect one.
     Able,
+    /// They have elected one.
+    Elected,
     /// One of them started the Swarm again. These others must rejoin as new nodes.
     StartedAgain(Vec<Address>),
 }
@@ -73,6 +75,9 @@ impl Operator {
                 Ok(state) => drop(states.insert((*member).clone(), state)),
                 Err(why) => silent = Some(format!("{member}: {why}")),
             }
+        }
+        if states.values().any(|state| state.has_leader) {
+            return Ok(ElectionAbility::Elected);
         }
         if silent.is_some() && since.elapsed() < SILENT_TIMEOUT {
             return Ok(ElectionAbility::Unknown(silent));

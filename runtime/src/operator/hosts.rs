@@ -17,6 +17,13 @@ use crate::{codes, has_hosts};
 /// Timeout for a manager to report a leader, with the login. Without one, Docker answers after 20 s.
 const LEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Returns the managers that have joined the Swarm, and whose hosts answer.
+fn answering_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
+    let has_state = |address: &Address| inventory.volume_of(address).is_some_and(|volume| volume.formed);
+    let managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
+    managers.filter(|address| has_state(address) && !inventory.has_unreachable_host(address)).cloned().collect()
+}
+
 fn refused(error: ProviderError) -> OperatorError {
     OperatorError::new(codes::HOST_REFUSED, error.message)
 }
@@ -67,19 +74,10 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Option<Vec<Address>>, OperatorError> {
         let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
-        let answering = |inventory: &Inventory| -> Vec<&Address> {
-            let has_state = |address: &&Address| inventory.volume_of(address).is_some_and(|volume| volume.formed);
-            let is_lost = |address: &&Address| inventory.has_unreachable_host(address);
-            managers.iter().filter(|address| has_state(address) && !is_lost(address)).collect()
-        };
         let voters = managers.iter().filter(|it| inventory.volume_of(it).is_some_and(|volume| volume.formed)).count();
         let needed = majority(u32::try_from(voters).unwrap_or(u32::MAX)) as usize;
-        let mut left = answering(inventory);
-        if !has_hosts(&spec.provider.kind) {
-            return Ok(None);
-        }
-        self.check_recovery_is_needed(spec, &left, recovery).await?;
-        if inventory.problems.is_empty() {
+        let mut left = answering_managers(spec, inventory);
+        if !has_hosts(&spec.provider.kind) || inventory.problems.is_empty() {
             return Ok(None);
         }
         if left.len() >= needed || recovery.force_new_cluster.is_none() {
@@ -90,7 +88,7 @@ impl Operator {
             while left.len() < needed && left.len() + restarted >= needed && Instant::now() < deadline {
                 progress.waits_for(&format!("the hosts of {needed} managers to answer; {} do", left.len()));
                 sleep(self.backend.poll_interval()).await;
-                left = answering(&self.list(uid, Some(spec)).await?);
+                left = answering_managers(spec, &self.list(uid, Some(spec)).await?);
             }
         }
         if left.len() >= needed {
@@ -98,7 +96,7 @@ impl Operator {
         }
         let mut logs = BTreeMap::new();
         for member in &left {
-            logs.extend(self.state_of(spec, member, recovery).await.ok().and_then(|it| Some((*member, it.committed?))));
+            logs.extend(self.state_of(spec, member, recovery).await.ok().and_then(|it| Some((member, it.committed?))));
         }
         let newest = logs.iter().max_by_key(|(_, committed)| **committed);
         let is_newest = |member: &&Address| logs.get(member).is_some_and(|own| Some(own) == newest.map(|it| it.1));
@@ -125,20 +123,31 @@ impl Operator {
         Ok(Some(others))
     }
 
-    /// Checks that the fault is not in the way from this computer to the managers. A restart would then stop a working Swarm.
-    async fn check_recovery_is_needed(
+    /// Returns one of `managers` whose Docker reports a leader, by asking the `kitc` on their machines.
+    pub(super) async fn manager_with_leader(
         &self,
         spec: &Spec,
-        answering: &[&Address],
+        managers: &[Address],
+        recovery: &Recovery,
+    ) -> Option<Address> {
+        let leads = async |member: &Address| {
+            let state = timeout(LEADER_TIMEOUT, self.state_of(spec, member, recovery)).await;
+            matches!(state, Ok(Ok(state)) if state.has_leader).then(|| member.clone())
+        };
+        join_all(managers.iter().map(leads)).await.into_iter().flatten().next()
+    }
+
+    /// Checks that the fault is not in the way from this computer to the managers. A restart would then stop a working Swarm.
+    pub(super) async fn check_recovery_is_needed(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
         recovery: &Recovery,
     ) -> Result<(), OperatorError> {
-        let leads = async |member| {
-            let state = timeout(LEADER_TIMEOUT, self.state_of(spec, member, recovery)).await;
-            matches!(state, Ok(Ok(state)) if state.has_leader).then_some(member)
-        };
-        let led = join_all(answering.iter().map(|member| leads(*member)));
+        let answering = answering_managers(spec, inventory);
+        let led = self.manager_with_leader(spec, &answering, recovery);
         let (led, lost) = tokio::join!(led, self.backend.check_lost_managers());
-        let why = match (lost, led.into_iter().flatten().next()) {
+        let why = match (lost, led) {
             (Err(why), _) => why,
             (Ok(()), Some(member)) => {
                 format!("the Swarm of {member} has a leader, but this computer cannot reach its Docker")

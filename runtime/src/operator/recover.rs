@@ -4,22 +4,33 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kit_model::{Address, ClusterUid, Inventory, MachineState, Plan, Spec, Volume};
-use kit_planner::RetryTracker;
+use kit_model::{Address, ClusterUid, Inventory, Leadership, MachineState, Plan, Spec, Volume, short_duration};
+use kit_planner::{RetryTracker, host_problem};
 use tokio::time::{Instant, sleep};
 
 use super::apply::check_not_fatal;
 use super::expired::{ElectionAbility, Recovery};
 use super::reach::candidates;
 use super::{Operator, Progress};
-use crate::codes;
 use crate::error::OperatorError;
+use crate::{codes, has_hosts, is_simulated};
 
 /// Timeout of a recovery: slow machines boot, and elect a leader. It grows with `start_timeout`.
 const TIME_LIMIT_MS: u64 = 900_000;
 
 /// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
+
+/// State of the managers at the start of a recovery.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Start {
+    /// Nothing was done to them yet.
+    AsFound,
+    /// Hosts were restarted, and are booting.
+    RebootedHosts,
+    /// The cluster was destroyed, and starts again on its volumes.
+    Destroyed,
+}
 
 /// Result of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,17 +57,50 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
+        let (uid, inventory) = self.check_recovery(spec, recovery).await?;
+        let recovered = match self.recover_hosts(&uid, spec, &inventory, recovery, progress).await? {
+            Some(lost) => Recovered::StartedAgain(lost),
+            None => {
+                let are_booting = has_hosts(&spec.provider.kind) && !inventory.problems.is_empty();
+                let start = if are_booting { Start::RebootedHosts } else { Start::AsFound };
+                self.recover_managers(&uid, spec, start, recovery, progress).await?
+            }
+        };
+        if let Recovered::StartedAgain(lost) = &recovered
+            && !lost.is_empty()
+            && !self.backend.is_provider_api_only()
+        {
+            // By choosing one manager, the operator approved that the others rejoin as new nodes.
+            self.change_state(Some(spec), None, &|cluster_state| Ok(kit_planner::allow_rejoin(cluster_state, lost)))
+                .await?;
+        }
+        Ok(recovered)
+    }
+
+    /// Checks that the cluster needs a recovery, and returns its ID and inventory. Changes nothing.
+    ///
+    /// # Errors
+    /// If the Swarm has a leader or may have one, was never initialized, or was destroyed.
+    pub async fn check_recovery(
+        &self,
+        spec: &Spec,
+        recovery: &Recovery,
+    ) -> Result<(ClusterUid, Inventory), OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
         let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
-        // An incomplete listing proves nothing. The loop below waits for a complete one.
+        // An incomplete listing proves nothing. The recovery waits for a complete one.
         if inventory.complete && !kit_planner::is_formed(&inventory) {
             return Err(self.not_formed());
         }
         if let Some(destroyed) = self.if_destroyed(Some(spec)).await {
             return Err(destroyed);
         }
-        if let Ok(reached) = self.reach_for(Some(spec)).await {
-            let message = format!("{} answers, so the cluster does not need a recovery", reached.via);
+        let mut answers = self.reach_for(Some(spec)).await.ok().map(|reached| reached.via);
+        if self.backend.is_provider_api_only() && recovery.tunnel.is_some() {
+            answers = self.manager_with_leader(spec, &present_managers(spec, &inventory), recovery).await;
+        }
+        if let Some(manager) = answers {
+            let message = format!("{manager} answers, so the cluster does not need a recovery");
             return Err(OperatorError::new(codes::MANAGERS_RUN, message)
                 .with_help("the controllers repair the other managers; `kitc status` shows the progress"));
         }
@@ -69,20 +113,10 @@ impl Operator {
                  `kitc recover --via ssh://USER@MANAGER` checks their certificates",
             ));
         }
-        let restarted = self.recover_hosts(&cluster_claim.uid, spec, &inventory, recovery, progress).await?;
-        let recovered = match restarted {
-            Some(lost) => Recovered::StartedAgain(lost),
-            None => self.recover_managers(&cluster_claim.uid, spec, false, recovery, progress).await?,
-        };
-        if let Recovered::StartedAgain(lost) = &recovered
-            && !lost.is_empty()
-            && !self.backend.is_provider_api_only()
-        {
-            // By choosing one manager, the operator approved that the others rejoin as new nodes.
-            self.change_state(Some(spec), None, &|cluster_state| Ok(kit_planner::allow_rejoin(cluster_state, lost)))
-                .await?;
+        if has_hosts(&spec.provider.kind) {
+            self.check_recovery_is_needed(spec, &inventory, recovery).await?;
         }
-        Ok(recovered)
+        Ok((cluster_claim.uid, inventory))
     }
 
     /// Starts a destroyed cluster again on its volumes, with the same Swarm and nodes. Returns once its managers answer and continue by
@@ -97,7 +131,7 @@ impl Operator {
         self.recover_managers(
             &cluster_claim.uid,
             committed.as_deref().unwrap_or(spec),
-            true,
+            Start::Destroyed,
             &Recovery::default(),
             progress,
         )
@@ -108,7 +142,7 @@ impl Operator {
         &self,
         uid: &ClusterUid,
         spec: &Spec,
-        restarts: bool,
+        start: Start,
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
@@ -116,18 +150,29 @@ impl Operator {
         let mut attempts = RetryTracker::default();
         let time_limit = Duration::from_millis(spec.time_for_starts_ms(TIME_LIMIT_MS));
         let deadline = Instant::now() + time_limit;
+        let restarts = start == Start::Destroyed;
+        let policy = self.backend.policy();
+        // Time for managers that run to elect a leader. It exceeds the minute that the check of their certificates may take. Machines that
+        // this recovery starts must boot first.
+        let boot_ms = if has_hosts(&spec.provider.kind) { policy.host_boot_ms } else { policy.join_ms };
+        let boot_ms = spec.manager_group().map_or(boot_ms, |group| group.at_least_start_timeout(boot_ms));
+        let mut election_ms = if start == Start::AsFound { 2 * policy.after_election_ms } else { boot_ms };
+        let mut enough_since_ms = None;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
         let mut waits_for;
         let (mut electing, mut running_since) = (ElectionAbility::Unknown(None), None);
         loop {
             if let Ok(reached) = self.reach(&candidates(Some(spec), None)).await {
+                enough_since_ms = None;
                 // The first leader commits that the destruction is over.
                 let is_over =
                     reached.cluster_state.as_ref().is_some_and(|cluster_state| !cluster_state.value.destroying);
                 if is_over || !restarts {
                     return Ok(match electing {
                         ElectionAbility::StartedAgain(lost) => Recovered::StartedAgain(lost),
-                        ElectionAbility::Unknown(_) | ElectionAbility::Able => Recovered::Answers,
+                        ElectionAbility::Unknown(_) | ElectionAbility::Able | ElectionAbility::Elected => {
+                            Recovered::Answers
+                        }
                     });
                 }
             }
@@ -139,21 +184,29 @@ impl Operator {
                     if blind && electors.is_some() {
                         return Ok(Recovered::Runs);
                     }
-                    if electors.is_some() && matches!(electing, ElectionAbility::Unknown(_)) {
+                    // Only this check shows a leader of managers that are reached through a tunnel.
+                    let is_api_only = self.backend.is_provider_api_only();
+                    if electors.is_some() && (is_api_only || matches!(electing, ElectionAbility::Unknown(_))) {
                         let since = *running_since.get_or_insert_with(Instant::now);
                         electing = self.check_certificates(spec, &inventory, since, recovery, progress).await?;
                     }
-                    if self.backend.is_provider_api_only() {
+                    if is_api_only {
                         match electing {
-                            ElectionAbility::Unknown(_) => {}
-                            ElectionAbility::Able => return Ok(Recovered::Runs),
+                            ElectionAbility::Unknown(_) | ElectionAbility::Able => {}
+                            ElectionAbility::Elected => return Ok(Recovered::Runs),
                             ElectionAbility::StartedAgain(lost) => return Ok(Recovered::StartedAgain(lost)),
                         }
+                    }
+                    let now = self.backend.clock_now();
+                    enough_since_ms = electors.as_ref().and(enough_since_ms.or(Some(now.boot_ms)));
+                    let is_late = enough_since_ms.is_some_and(|since_ms| now.since(since_ms) >= election_ms);
+                    if is_late && matches!(electing, ElectionAbility::Unknown(_) | ElectionAbility::Able) {
+                        return Err(self.no_election(spec, &inventory, recovery, election_ms).await);
                     }
                     let plan = if electors.is_some() {
                         Plan::default()
                     } else {
-                        let now = self.backend.clock_now();
+                        election_ms = boot_ms;
                         let plan = if restarts { kit_planner::restart } else { kit_planner::recover };
                         plan(spec, uid, &inventory, &absent, &mut attempts, now)
                     };
@@ -176,10 +229,53 @@ impl Operator {
                 return Err(OperatorError::new(
                     codes::NOT_CONVERGED,
                     format!("no manager answers after {} min; waiting for {waits_for}", time_limit.as_secs() / 60),
-                ));
+                )
+                .with_help("`kitc status` shows the state of each manager; run the same command again to continue"));
             }
             sleep(POLL_INTERVAL).await;
         }
+    }
+
+    /// Returns the error of managers whose machines have run for `waited_ms` without a leader, with the state of each.
+    async fn no_election(
+        &self,
+        spec: &Spec,
+        inventory: &Inventory,
+        recovery: &Recovery,
+        waited_ms: u64,
+    ) -> OperatorError {
+        let (mut causes, mut failing) = (Vec::new(), Vec::new());
+        let managers = present_managers(spec, inventory);
+        for member in &managers {
+            let leadership = match &recovery.tunnel {
+                Some(_) if self.backend.is_provider_api_only() => match self.state_of(spec, member, recovery).await {
+                    Ok(_) => Leadership::NoLeader("its Docker is not running, or knows no leader".to_owned()),
+                    Err(why) => Leadership::Unknown(why),
+                },
+                _ => self.leadership_at(member).await,
+            };
+            match leadership {
+                Leadership::Unknown(why) => {
+                    causes.push(format!("{member}: {}", host_problem(inventory, member).unwrap_or(why)));
+                    failing.push(member.as_str());
+                }
+                Leadership::NoLeader(why) => causes.push(format!("{member}: {why}")),
+                Leadership::Leader | Leadership::Follower(_) => {}
+            }
+        }
+        let first = failing.first().copied().or(managers.first().map(Address::as_str)).unwrap_or("MEMBER");
+        let mut help = match is_simulated(&spec.provider.kind) {
+            true if failing.is_empty() => "`kitc sim status` shows the faults of the simulated machines".to_owned(),
+            true => format!("`kitc sim start-docker {}` starts their Docker", failing.join(" ")),
+            false => format!("`kitc logs {first}` shows the log of its Docker"),
+        };
+        help.push_str(". The managers elect a leader by themselves once Docker works on most of them");
+        if recovery.force_new_cluster.is_some() {
+            help.push_str(". --force-new-cluster was not used: it is for expired certificates and for lost hosts");
+        }
+        let why =
+            format!("enough managers are running, but they elected no leader within {}", short_duration(waited_ms));
+        OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_causes(causes).with_help(help)
     }
 
     /// Returns the members whose machines are missing from this listing and from an earlier one.
@@ -216,11 +312,12 @@ fn electors(spec: &Spec, inventory: &Inventory) -> Option<String> {
     let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
     let voters = members.filter(|address| inventory.volume_of(address).is_some_and(|volume| volume.formed)).count();
     let voters = u32::try_from(voters).unwrap_or(u32::MAX);
-    (present.len() >= kit_planner::majority(voters) as usize).then(|| present.join(", "))
+    (present.len() >= kit_planner::majority(voters) as usize)
+        .then(|| Vec::from_iter(present.iter().map(Address::as_str)).join(", "))
 }
 
 /// Returns the managers whose machine runs with its volume, or is in an unknown state.
-fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<String> {
+fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<Address> {
     spec.manager_group()
         .iter()
         .flat_map(|group| &group.members)
@@ -232,6 +329,6 @@ fn present_managers(spec: &Spec, inventory: &Inventory) -> Vec<String> {
                     || machine.state == MachineState::Running && holder.is_some_and(|holder| *holder == machine.id)
             })
         })
-        .map(ToString::to_string)
+        .cloned()
         .collect()
 }

@@ -332,6 +332,10 @@ impl Provider for AwsProvider {
         resources::can_change(from, to)
     }
 
+    fn takes_snapshots(&self) -> bool {
+        true
+    }
+
     async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
         self.connection().await.snapshots(uid, address).await.map_err(Failure::into_provider)
     }

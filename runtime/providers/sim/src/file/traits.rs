@@ -133,6 +133,10 @@ impl Provider for SimProvider {
             && names.all(|name| name == "snapshots" || from.properties.get(name) == to.properties.get(name))
     }
 
+    fn takes_snapshots(&self) -> bool {
+        true
+    }
+
     async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
         let at = self.file.now();
         self.request(|cloud, _| Ok(cloud.snapshots(uid, address, at)))
@@ -226,6 +230,10 @@ impl Provider for SimMember {
 
     fn can_change(&self, from: &Instance, to: &Instance) -> bool {
         self.provider.can_change(from, to)
+    }
+
+    fn takes_snapshots(&self) -> bool {
+        true
     }
 
     async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
