@@ -329,8 +329,10 @@ impl ClusterBackend for ManagerBackend {
     }
 
     async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
-        match &self.tunnel {
-            Some(tunnel) if member == self.member() => tunnel.file(&controller_file_path(member, name)).await,
+        let path = controller_file_path(member, name);
+        match (&self.tunnel, self.managers.iter().find(|(_, address)| *address == member)) {
+            (Some(tunnel), _) if member == self.member() => tunnel.file(&path).await,
+            (Some(tunnel), Some((ip, _))) => tunnel.file_on(*ip, &path).await.map(Some),
             _ => Ok(None),
         }
     }

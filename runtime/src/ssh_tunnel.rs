@@ -420,6 +420,14 @@ impl SshTunnel {
         remote_output(ssh, &there, &format!("{AS_ROOT} {command}"), input).await
     }
 
+    /// Reads the file at `path` on the manager at `ip`. The manager of this tunnel is the jump host.
+    pub(crate) async fn file_on(&self, ip: IpAddr, path: &str) -> Result<Vec<u8>, String> {
+        if !is_plain(path, "/") {
+            return Err(format!("cannot read {path:?}: unsupported characters in the path"));
+        }
+        self.run(Some(ip), &format!("cat {path}"), Stdio::null()).await
+    }
+
     /// Reads the file at `path` on the manager. None if it does not exist or is empty.
     ///
     /// # Errors

@@ -1016,6 +1016,22 @@ fn recover_ends_if_docker_fails_on_most_managers() {
 }
 
 #[test]
+fn change_that_an_older_controller_cannot_read_is_refused() {
+    let cluster = Cluster::applied();
+    let pretend_format = |format: u32| {
+        let path = cluster.path(".kit/sim/demo/members/managers.m2/status.json");
+        let mut status: Value = serde_json::from_slice(&std::fs::read(&path).expect("a status")).expect("JSON");
+        (status["state_format"], status["process"]) = (format.into(), std::process::id().into());
+        std::fs::write(path, status.to_string()).expect("written");
+    };
+    pretend_format(1);
+    let error = error_of(&cluster, &["replace", "workers.1"]);
+    assert!(error.contains("the kitc on managers.m2 is too old for this change, which needs format"), "{error}");
+    cluster.ok(&["pause"]);
+    cluster.ok(&["commit", FILE, "--set", "size=5", "--yes"]);
+}
+
+#[test]
 fn every_command_with_json_output_prints_only_json() {
     let cluster = Cluster::applied();
     let wrong = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cli/fix.in/wrong.kit");

@@ -12,6 +12,7 @@ mod ec2;
 mod emacs;
 mod examples;
 mod formats;
+mod graph_format;
 mod listen;
 mod logins;
 mod managers;

@@ -10,6 +10,7 @@ mod cluster_state;
 mod codes;
 mod docker_api;
 mod event;
+mod graph_format;
 mod guarded_call;
 mod identity;
 mod inventory;
@@ -40,6 +41,7 @@ pub use cluster_state::{
 pub use codes::{ConditionPage, REASONS};
 pub use docker_api::DockerApiVersion;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
+pub use graph_format::{NEWER_FIELDS, newest_field};
 pub use guarded_call::GuardedCall;
 pub use identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, NodeId, ResourceId, RevisionId, SnapshotId,

@@ -2,12 +2,10 @@
 
 use std::fmt;
 
-use kit_model::{ClusterState, GroupSpec, Spec, short_duration};
+use kit_model::{GroupSpec, short_duration};
 use serde::Serialize;
 
 use super::view::ClusterView;
-use crate::codes;
-use crate::error::OperatorError;
 
 /// State of one autoscaled group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -56,20 +54,5 @@ impl ClusterView {
             })
         };
         self.committed().into_iter().flat_map(|spec| spec.groups.values()).filter_map(report).collect()
-    }
-
-    /// Checks that the visible controllers of `spec` support the autoscaling in `next`. An older one would stop all repairs.
-    pub(super) fn check_autoscaling(&self, spec: &Spec, next: &ClusterState) -> Result<(), OperatorError> {
-        // The controllers of simulated managers run in this program.
-        if next.scaling.is_empty() || !self.remote_controllers {
-            return Ok(());
-        }
-        let mut managers = spec.manager_group().into_iter().flat_map(|group| &group.members);
-        let Some(old) = managers.find(|it| self.controllers.get(*it).is_some_and(|it| it.state_format < next.format))
-        else {
-            return Ok(());
-        };
-        let why = format!("the kitc on {old} is too old for autoscaling: run `kitc upgrade` before you add the range");
-        Err(OperatorError::new(codes::CHANGE_REFUSED, why))
     }
 }

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use kit_graph::Graph;
 use kit_model::{ClusterState, CommitResult, RevisionId, Spec, StateVersion, StoreError, Versioned};
 use kit_swarm::failpoints::{Point, fail_point};
 use tokio::time::{sleep, timeout};
 
 use super::Operator;
 use super::reach::candidates;
+use super::versions::NeededFormat;
 use crate::codes;
 use crate::controller::spec_of;
 use crate::error::OperatorError;
@@ -38,13 +40,15 @@ impl Operator {
     /// `change` runs before anything is written, so if it fails, nothing is changed. It runs again if another process changed the state.
     ///
     /// # Errors
-    /// If no manager answers, `change` fails, or the result of the write stays unknown.
+    /// If no manager answers, `change` fails, the managers' `kitc` is too old for the change, or the result of the write stays unknown.
     pub async fn change_state(
         &self,
         spec: Option<&Spec>,
         revision: Option<(&RevisionId, &[u8])>,
         change: &Change<'_>,
     ) -> Result<Changed, OperatorError> {
+        let graph = revision.and_then(|(_, bytes)| Graph::from_bytes(bytes).ok());
+        let mut checked_format = None;
         let mut put = false;
         let mut lost = None;
         let mut first = None;
@@ -64,6 +68,14 @@ impl Operator {
             if next == base.value {
                 let unchanged = lost.is_none();
                 return Ok(Changed { before, now: base, unchanged });
+            }
+            let needed = NeededFormat::for_change(&base.value, &next, graph.as_ref());
+            if needed > checked_format {
+                let committed = self.spec_at(&reached, &base.value.revision).await?;
+                self.check_versions(&committed, needed).await?;
+                checked_format = needed;
+                // The check takes time, in which the leader may have written the state.
+                continue;
             }
             // Not sent, so certainly not committed.
             if let Err(error) = next.to_bytes() {

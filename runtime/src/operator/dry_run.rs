@@ -16,6 +16,7 @@ use super::apply::{Revision, refused};
 use super::changes::{ChangeKind, PlannedChange, changes};
 use super::condition::{ConditionGroup, ConditionReport, grouped};
 use super::quorum::QuorumForecast;
+use super::versions::NeededFormat;
 use super::view::ClusterView;
 use crate::error::OperatorError;
 
@@ -191,9 +192,10 @@ impl Operator {
         };
         let swarm =
             view.swarm.as_ref().map_err(|why| OperatorError::new(crate::codes::NO_MANAGER_ANSWERS, why.clone()))?;
-        let mut plan = self.under_state(new, &view, inventory, swarm, cluster_state);
+        let mut plan = self.under_state(new, &view, inventory, swarm, cluster_state).await;
         plan.paused.clone_from(&cluster_state.paused);
-        plan.warnings = view.warnings(&new.spec.scaled(cluster_state));
+        plan.warnings.extend(view.warnings(&new.spec.scaled(cluster_state)));
+        plan.warnings.extend(repair);
         if cluster_state.revision != new.spec.revision {
             plan.values = self.changed_values(&view, &cluster_state.revision, new).await;
         }
@@ -234,7 +236,7 @@ impl Operator {
         }
     }
 
-    fn under_state(
+    async fn under_state(
         &self,
         new: &Revision,
         view: &ClusterView,
@@ -247,6 +249,7 @@ impl Operator {
         let provider = self.backend.provider();
         let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
         let scaled = |state: &ClusterState| Revision { spec: new.spec.scaled(state), ..new.clone() };
+        let mut unknown_versions = Vec::new();
         let next = match view.committed() {
             Some(committed) => {
                 let next = match kit_planner::commit_revision(
@@ -256,7 +259,13 @@ impl Operator {
                     &new.spec,
                     &can_change,
                 ) {
-                    Ok(next) => view.check_autoscaling(committed, &next).map(|()| next),
+                    Ok(next) => {
+                        let needed = NeededFormat::for_change(cluster_state, &next, new.graph().ok().as_ref());
+                        self.check_versions(committed, needed).await.map(|unknown| {
+                            unknown_versions = unknown;
+                            next
+                        })
+                    }
                     Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
                     Err(refusal) => Err(refused(refusal)),
                 };
@@ -293,6 +302,13 @@ impl Operator {
         let me = ControllerIdentity { member, boot_id: BootId::from("operator"), uid: Some(cluster_state.uid.clone()) };
         let plan = kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
         let mut shown = shown(new, Some(cluster_state), view.committed().map(Arc::as_ref), inventory, plan);
+        if !unknown_versions.is_empty() {
+            let managers = Vec::from_iter(unknown_versions.iter().map(Address::as_str)).join(", ");
+            shown.warnings.push(format!(
+                "this change needs a recent kitc on all managers, and the version on {managers} cannot be read from here; \
+                 `kitc upgrade` installs this one"
+            ));
+        }
         let managers = new.spec.manager_group();
         let interrupts = |change: &PlannedChange| {
             matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)

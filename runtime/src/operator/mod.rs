@@ -28,6 +28,7 @@ mod remote_files;
 mod report;
 mod resources;
 mod secrets;
+mod versions;
 mod view;
 
 use std::collections::BTreeSet;

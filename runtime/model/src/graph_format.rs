@@ -1,0 +1,27 @@
+//! Fields of a graph that older versions of `kitc` do not know. Their controllers would ignore such a field without an error.
+
+use kit_graph::{Graph, Properties};
+
+/// Names of the fields that the standard library got after format 5, each with the [`crate::STATE_FORMAT`] of the first version that knows
+/// it. A new field must be optional, so that a graph without it stays the same.
+pub const NEWER_FIELDS: &[(&str, u32)] = &[("start_timeout", 6)];
+
+/// Returns the field of `graph` that needs the newest format, with that format. `None` if it has none of [`NEWER_FIELDS`].
+#[must_use]
+pub fn newest_field(graph: &Graph) -> Option<(&'static str, u32)> {
+    let mut records = vec![&graph.cluster.provider.properties];
+    records.extend(graph.resources.iter().map(|resource| &resource.properties));
+    for group in &graph.groups {
+        records.extend([&group.role.properties, &group.machine.properties]);
+        records.extend(group.members().iter().map(|member| &member.machine));
+        records.extend(group.members().iter().filter_map(|member| member.volume.as_deref()));
+    }
+    let used = NEWER_FIELDS.iter().filter(|(name, _)| records.iter().any(|record| has_field(record, name)));
+    used.max_by_key(|(_, format)| format).copied()
+}
+
+/// True if `record`, or a record in it, has the field. The keys of labels and tags are not fields.
+fn has_field(record: &Properties, name: &str) -> bool {
+    let mut nested = record.iter().filter(|(field, _)| !matches!(field.as_str(), "labels" | "tags"));
+    record.contains_key(name) || nested.any(|(_, value)| value.as_map().is_some_and(|inner| has_field(inner, name)))
+}
