@@ -275,8 +275,11 @@ impl Apply {
             let spec = Revision::of(&graph)?.spec;
             let join_service = backend.join_service(&machine, &graph, events(self.format))?;
             let join_service = tokio::spawn(join_service.run());
-            let ended = self.run_one_controller(&Operator::new(Arc::new(backend)), member, &spec, listener).await;
+            let operator = Operator::new(Arc::new(backend));
+            let pruning = tokio::spawn(operator.clone().prune_hosts_while_leading(member.clone(), events(self.format)));
+            let ended = self.run_one_controller(&operator, member, &spec, listener).await;
             join_service.abort();
+            pruning.abort();
             ended
         })
     }
@@ -453,7 +456,7 @@ impl Apply {
                     true => self.follow_commits(&operator, &revision.spec, &shown).await,
                     false => {
                         operator.follow(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
-                        operator.prune_hosts(&revision.spec, &*shown).await?;
+                        operator.prune_hosts(&|line| shown.step(line)).await?;
                         Ok(Arc::clone(&revision.spec))
                     }
                 }

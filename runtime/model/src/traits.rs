@@ -111,8 +111,13 @@ pub trait Provider: Send + Sync {
         Ok(Vec::new())
     }
 
-    /// Ends the managers' access to hosts that were removed from the cluster. `spec` is committed and up to date.
-    async fn prune_hosts(&self, _spec: &Spec, _step: StepLog<'_>) -> Result<(), ProviderError> {
+    /// Returns the members that still have a host, although the last call of [`Provider::prepare_hosts`] did not have them. Sends no request.
+    fn removed_hosts(&self) -> Vec<Address> {
+        Vec::new()
+    }
+
+    /// Ends the access between the cluster and the hosts of `members`, which have left the Swarm. `step` gets a line for each host.
+    async fn prune_hosts(&self, _members: &[Address], _step: StepLog<'_>) -> Result<(), ProviderError> {
         Ok(())
     }
 

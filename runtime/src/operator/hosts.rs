@@ -53,14 +53,6 @@ impl Operator {
         Ok(())
     }
 
-    /// Removes Kit from hosts that have left the cluster. The cluster must be up to date with `spec`.
-    ///
-    /// # Errors
-    /// If a host refuses.
-    pub async fn prune_hosts(&self, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
-        self.backend.provider().prune_hosts(spec, &|line| progress.step(line)).await.map_err(refused)
-    }
-
     /// Restarts the hosts of managers that hang, and waits until a majority answers. If too few can, the manager in `recovery` starts the Swarm
     /// again: then returns the other managers, which must join as new nodes.
     ///

@@ -25,6 +25,7 @@ mod quorum;
 mod reach;
 mod recover;
 mod remote_files;
+mod removed_hosts;
 mod report;
 mod resources;
 mod secrets;

@@ -167,6 +167,7 @@ impl SshProvider {
         }
         all_errors(errors)?;
         let mut changed: Vec<IpAddr> = new.keys().copied().collect();
+        list.hosts.values_mut().for_each(|host| host.is_removed = true);
         for (ip, target) in targets_of(spec).map_err(|error| error.to_string())? {
             let has_other_login = list.hosts.get(&ip).is_some_and(|host| host.login != target.login);
             if has_other_login && !new.contains_key(&ip) {
@@ -196,15 +197,16 @@ impl SshProvider {
                     manager_key: report.manager_key.clone().filter(|_| is_manager),
                     power,
                     fenced_at: former.map_or(0, |former| former.fenced_at),
+                    is_removed: false,
                 },
                 // Its login stays, so that a later `apply` still finds the change.
-                (_, Some(former)) => HostEntry { power, ..former },
+                (_, Some(former)) => HostEntry { power, is_removed: false, ..former },
                 (_, None) => return Err(format!("{address} ({ip}): the name of its user has unsupported characters")),
             };
             list.hosts.insert(ip, entry);
         }
         if before.as_ref() != Some(&list) {
-            list.version += 1;
+            list.raise_version();
         }
         self.publish(&list, &reports).await?;
         if !changed.is_empty() {
@@ -335,26 +337,28 @@ impl SshProvider {
         }
     }
 
-    /// Removes hosts from the list that `spec` does not have and that have stopped or do not answer.
-    pub(super) async fn prune(&self, spec: &Spec, step: StepLog<'_>) -> Result<(), String> {
+    /// Removes the hosts of `members` from the list, if an operator marked them and they have stopped or do not answer. The leader and an
+    /// operator may do this at the same time.
+    pub(super) async fn prune(&self, members: &[Address], step: StepLog<'_>) -> Result<(), String> {
         let Some((before, reports)) = self.observe().await? else { return Ok(()) };
-        let (targets, mut list) = (targets_of(spec).map_err(|error| error.to_string())?, before.clone());
-        let has_ended =
-            |ip: &IpAddr| own_report(&before, *ip, &reports).is_none_or(|it| it.record.live_machine().is_none());
-        list.hosts.retain(|ip, _| targets.contains_key(ip) || !has_ended(ip));
+        let has_ended = |ip| own_report(&before, ip, &reports).is_none_or(|it| it.record.live_machine().is_none());
+        let mut list = before.clone();
+        list.remove_hosts(|ip, host| members.contains(&host.address) && has_ended(ip));
         if list == before {
             return Ok(());
         }
-        list.version += 1;
         for (ip, host) in before.hosts.iter().filter(|(ip, _)| !list.hosts.contains_key(ip)) {
             let address = &host.address;
             let left = match own_report(&before, *ip, &reports) {
                 Some(_) => self.change_host(*ip, &list.uid, Change::Leave).await,
                 None => Err(format!("{ip} does not answer")),
             };
+            let has_no_kit = async || matches!(self.reports([*ip]).await.get(ip), Some(Ok(None)));
             step(&match left {
-                Ok(()) => format!("{address}: Kit is removed from {ip}; Docker's data is kept"),
-                Err(why) => format!("{address}: it has no access any more, but Kit's files and keys stay on it: {why}"),
+                Err(why) if !has_no_kit().await => {
+                    format!("{address}: it has no access any more, but Kit's files and keys may still be on it: {why}")
+                }
+                _ => format!("{address}: Kit is removed from {ip}; Docker's data is kept"),
             });
         }
         self.publish(&list, &reports).await
@@ -363,7 +367,7 @@ impl SshProvider {
     /// Makes sure that these managers stop, now or when they answer again: the Swarm is about to start again without them.
     pub(super) async fn fence(&self, managers: &[Address]) -> Result<(), String> {
         let (mut list, reports) = self.observe().await?.ok_or("no manager has the list of hosts")?;
-        list.version += 1;
+        list.raise_version();
         for host in list.hosts.values_mut().filter(|host| managers.contains(&host.address)) {
             host.fenced_at = list.version;
         }

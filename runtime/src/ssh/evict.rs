@@ -68,7 +68,7 @@ impl SshProvider {
         // First, because the leader gives join tokens only to listed hosts.
         if let Some(ip) = eviction.ip {
             list.hosts.remove(&ip);
-            list.version += 1;
+            list.raise_version();
             self.publish(&list, &reports).await?;
             step(&format!("{address}: the managers no longer log in to {ip}; Kit's files and its secrets stay on it"));
         }

@@ -1,4 +1,4 @@
-//! Hosts of a cluster with their public keys. Only operators change the list. Each manager has a copy, so that it needs no quorum.
+//! Hosts of a cluster with their public keys. Only operators add hosts and mark them as removed. Each manager has a copy, so that it needs no quorum.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,6 +8,9 @@ use kit_model::{Address, ClusterUid};
 use serde::{Deserialize, Serialize};
 
 use crate::ssh_tunnel::{SshLogin, is_plain};
+
+/// An operator's change gives the list the next multiple of this as its version. The versions in between are for the removal of hosts.
+const OPERATOR_STEP: u64 = 10_000;
 
 /// Hosts of a cluster. It has no secrets.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,6 +39,10 @@ pub(super) struct HostEntry {
     pub(super) power: Option<String>,
     /// Version of the list at which the Swarm was started again without this manager. A machine from before must stop: it has the former Swarm.
     pub(super) fenced_at: u64,
+    /// True if the revision that an operator prepared last does not have it. Without this mark, a host that the committed revision does not
+    /// have may be one that is about to be added.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_removed: bool,
 }
 
 /// Public SSH key as `TYPE BASE64`. It cannot contain options or a second line, because a host may report anything.
@@ -69,6 +76,20 @@ impl HostEntry {
 }
 
 impl HostList {
+    /// Raises the version for a change by an operator. It replaces a list from which the leader removed hosts at the same time. The leader then
+    /// removes them again.
+    pub(super) const fn raise_version(&mut self) {
+        self.version = (self.version / OPERATOR_STEP + 1) * OPERATOR_STEP;
+    }
+
+    /// Removes the hosts with the mark `is_removed` for which `has_left` is true. Each raises the version by one, so that the shorter one of two
+    /// such lists counts.
+    pub(super) fn remove_hosts(&mut self, has_left: impl Fn(IpAddr, &HostEntry) -> bool) {
+        let before = self.hosts.len();
+        self.hosts.retain(|ip, host| !(host.is_removed && has_left(*ip, host)));
+        self.version += (before - self.hosts.len()) as u64;
+    }
+
     /// Returns the host of a member.
     pub(super) fn find(&self, address: &Address) -> Option<(IpAddr, &HostEntry)> {
         self.hosts.iter().find(|(_, host)| host.address == *address).map(|(ip, host)| (*ip, host))
@@ -118,6 +139,7 @@ pub(super) mod tests {
                 manager_key: address.starts_with("managers.").then(|| key("MANAGER")),
                 power: Some("ipmitool".to_owned()),
                 fenced_at: 0,
+                is_removed: false,
             };
             (ip(last), entry)
         };
@@ -131,6 +153,17 @@ pub(super) mod tests {
         assert_eq!(parsed("ssh-ed25519 AAAA+/= root@m1\n* ssh-rsa BBBB").as_deref(), Some("ssh-ed25519 AAAA+/="));
         assert_eq!(parsed("restrict ssh-ed25519 AAAA"), None);
         assert_eq!(parsed("ssh-ed25519"), None);
+    }
+
+    #[test]
+    fn only_marked_hosts_are_removed_and_an_operator_wins_a_race() {
+        let mut list = three_hosts();
+        list.hosts.entry(ip(2)).and_modify(|host| host.is_removed = true);
+        let (mut by_leader, mut by_operator) = (list.clone(), list.clone());
+        by_leader.remove_hosts(|_, _| true);
+        by_operator.raise_version();
+        assert_eq!(Vec::from_iter(by_leader.hosts.keys().copied()), [ip(1), ip(3)]);
+        assert!(list.version < by_leader.version && by_leader.version < by_operator.version);
     }
 
     #[test]

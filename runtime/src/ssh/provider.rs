@@ -435,8 +435,13 @@ impl Provider for SshProvider {
         self.prepare(spec, step).await.map_err(error)
     }
 
-    async fn prune_hosts(&self, spec: &Spec, step: StepLog<'_>) -> Result<(), ProviderError> {
-        self.prune(spec, step).await.map_err(error)
+    fn removed_hosts(&self) -> Vec<Address> {
+        let hosts = self.known_list().into_iter().flat_map(|list| list.hosts.into_values());
+        hosts.filter(|host| host.is_removed).map(|host| host.address).collect()
+    }
+
+    async fn prune_hosts(&self, members: &[Address], step: StepLog<'_>) -> Result<(), ProviderError> {
+        self.prune(members, step).await.map_err(error)
     }
 
     async fn evict_host(
