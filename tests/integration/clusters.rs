@@ -1029,6 +1029,13 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
     assert!(error.contains("the kitc on managers.m2 is too old for this change, which needs format"), "{error}");
     cluster.ok(&["pause"]);
     cluster.ok(&["commit", FILE, "--set", "size=5", "--yes"]);
+
+    pretend_format(5);
+    copied_with(Path::new(FILE), &cluster.path("slow.kit"), "swarm.Worker {", "swarm.Worker {\nstart_timeout = 20min");
+    let error = error_of(&cluster, &["commit", "slow.kit", "--yes"]);
+    assert!(error.contains("too old for the field `start_timeout`, which needs format 6"), "{error}");
+    pretend_format(6);
+    cluster.ok(&["commit", "slow.kit", "--yes"]);
 }
 
 #[test]
