@@ -74,6 +74,8 @@ impl<'s> Planner<'s> {
             let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Worker };
             (self.input.voters.may_demote(node.is_healthy_voter().then_some(address)))
                 .and_then(|()| self.start_repair(address))
+                // A batch records no demotion.
+                .and_then(|()| self.next_state.operation(address).map(drop))
                 .and_then(|()| self.add_step(address, action, "it was promoted by hand, but is a worker in the file"))
         };
         result.err().unwrap_or_else(|| Condition::Demoting { node: node.id.clone() })

@@ -865,6 +865,14 @@ impl<'s> Planner<'s> {
         let Some((member, properties)) = it.member.and_then(|member| Some((member, member.volume.clone()?))) else {
             return Ok(());
         };
+        if operation.request_hash.is_some() {
+            // The volume existed when the machine was requested, so the token of this generation may be used.
+            let left_ms = self.confirmation_wait_ms(it);
+            if left_ms > 0 && it.observed.machines.iter().all(|it| it.ownership.generation < operation.generation) {
+                return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
+            }
+            return self.count_failure(it, operation, "its volume was deleted before it was ready", None);
+        }
         let token = Token::of_volume(&input.state.uid, &it.address, operation.generation);
         if input.reconcile_state.retries.is_lost(&it.address, &token, input.inventory.at) {
             return self.count_failure(it, operation, "the provider does not list the new volume", None);
@@ -933,7 +941,9 @@ impl<'s> Planner<'s> {
         if let Some(member) = self.service_member(it) {
             return member.stage == ServiceStage::Joined;
         }
-        !it.observed.nodes.is_empty() || (!it.is_manager() && (!it.observed.machines.is_empty() || self.had_volume(it)))
+        !it.observed.nodes.is_empty()
+            || self.is_approved(&Approval::Rejoin(it.address.clone()))
+            || (!it.is_manager() && (!it.observed.machines.is_empty() || self.had_volume(it)))
     }
 
     /// True if the member was healthy with a volume in the last good revision of its group.

@@ -208,6 +208,9 @@ impl<'s> Planner<'s> {
         let (input, address) = (self.input, &it.address);
         let Some(voter) = it.observed.nodes.iter().find(|node| node.may_vote()) else { return Ok(()) };
         self.check_listed(it)?;
+        if !self.is_manager(address) && !input.state.operations.contains_key(address) {
+            self.may_leave(it, self.unready_successor().as_ref())?;
+        }
         if voter.is_healthy_voter() {
             self.may_demote(it)?;
             if !input.state.operations.contains_key(address) {
