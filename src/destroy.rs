@@ -6,7 +6,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_lang::Code;
 use kit_model::{SnapshotId, VolumeId};
-use kit_runtime::DestroyPlan;
+use kit_runtime::{DestroyPlan, Operator};
 
 use crate::cluster::{AnyCluster, block_on};
 use crate::console::Console;
@@ -52,7 +52,7 @@ impl Destroy {
         let spec = &desired_revision.revision.spec;
         let volumes: BTreeSet<VolumeId> = self.volumes.iter().map(|id| VolumeId::from(id.as_str())).collect();
         let planned = block_on(async { Ok(operator.plan_destruction(spec, &volumes).await?) })?;
-        write(name, &planned, console)?;
+        write(name, &planned, &operator, console)?;
         confirm::confirm_by_name(console, &format!("Destroy {}?", printable(name)), name, self.yes.as_deref())?;
         let shown = ProgressLine::new();
         let destroyed = block_on(async {
@@ -63,14 +63,14 @@ impl Destroy {
         });
         shown.finish();
         let destroyed = destroyed?;
-        writeln!(
-            console.out(),
+        let summary = format!(
             "{} is destroyed: {} machines terminated, {} volumes deleted, {} kept",
             printable(name),
             destroyed.machines,
             destroyed.removed.len(),
             destroyed.kept.len()
-        )?;
+        );
+        writeln!(console.out(), "{}", operator.translate(&summary))?;
         for kept in &destroyed.kept {
             writeln!(console.out(), "  kept {}", printable(kept.as_str()))?;
         }
@@ -87,17 +87,17 @@ fn count(number: usize, what: &str) -> String {
 const MAX_LINES: usize = 40;
 
 /// Prints the plan: everything that is deleted, and the volumes that are kept.
-fn write(name: &str, planned: &DestroyPlan, console: &mut Console) -> Result<(), Failure> {
+fn write(name: &str, planned: &DestroyPlan, operator: &Operator, console: &mut Console) -> Result<(), Failure> {
     let out = console.out();
-    writeln!(
-        out,
+    let summary = format!(
         "Destroy cluster {}: delete {}, {} and {}; keep {}",
         printable(name),
         count(planned.machines.len(), "machine"),
         count(planned.resources.len(), "resource"),
         count(planned.removed.len(), "volume"),
         count(planned.kept.len(), "volume"),
-    )?;
+    );
+    writeln!(out, "{}", operator.translate(&summary))?;
     let machines = planned.machines.iter().map(|(address, id)| format!("- {address:<16} machine {id}"));
     let resources = planned.resources.iter().map(|address| format!("- {address:<16} resource"));
     let retired = |id: &VolumeId| if planned.retired.contains(id) { " (no longer used)" } else { "" };
@@ -107,7 +107,7 @@ fn write(name: &str, planned: &DestroyPlan, console: &mut Console) -> Result<(),
     let kept = kept.map(|(address, id)| format!("  {address:<16} volume {id}{} is kept", retired(id)));
     let lines: Vec<String> = removed.chain(resources).chain(kept).chain(machines).collect();
     for line in lines.iter().take(MAX_LINES) {
-        writeln!(out, "  {}", printable(line))?;
+        writeln!(out, "  {}", printable(&operator.translate(line)))?;
     }
     if lines.len() > MAX_LINES {
         writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;

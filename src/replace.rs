@@ -38,7 +38,8 @@ impl Replace {
         let changed = block_on(async { Ok(operator.order(&address, None).await?) })
             .map_err(|failure| instead_of_file(failure, Some(&self.address)))?;
         let status = self.cluster_args.complete("kitc status", operator.backend.cluster(), None);
-        writeln!(console.out(), "{} will get a new machine; `{status}` shows the progress", self.address)?;
+        let effect = operator.translate("will get a new machine");
+        writeln!(console.out(), "{} {effect}; `{status}` shows the progress", self.address)?;
         commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console)?;
         Ok(Exit::Fine)
     }

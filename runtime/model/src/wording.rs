@@ -10,7 +10,7 @@ pub enum Wording {
     Hosts,
 }
 
-/// Phrases of the planner, and what they mean on a host. `*` stands for an ID. A phrase comes before the shorter ones that it contains.
+/// Phrases of the planner, and what they mean on a host. `*` stands for an ID or a number. A phrase comes before the shorter ones that it contains.
 const ON_HOSTS: &[(&str, &str)] = &[
     ("create machine and volume", "set up host"),
     ("create machine", "set up host"),
@@ -22,6 +22,11 @@ const ON_HOSTS: &[(&str, &str)] = &[
     ("create volume", "register host"),
     ("mark volume formed", "record Swarm state"),
     ("retire volume", "move Swarm state aside"),
+    ("delete * machines,", "stop Docker on * hosts, delete"),
+    ("delete 1 machine,", "stop Docker on 1 host, delete"),
+    ("* machines terminated", "Docker stopped on * hosts"),
+    (" WITH ALL ITS DATA", ": its Swarm state is moved aside"),
+    ("will get a new machine", "will be set up again, with a restart of Docker"),
     ("keeps volume *", "keeps Docker's data"),
     ("none exists yet", "it is new in the cluster"),
     ("none exists", "it is new in the cluster"),
@@ -73,17 +78,18 @@ impl Wording {
     }
 }
 
-/// Replaces each occurrence of `phrase`, in which one `*` matches an ID.
+/// Replaces each occurrence of `phrase`, in which one `*` matches an ID or a number. A `*` in `words` repeats it.
 fn replace(message: &str, phrase: &str, words: &str) -> String {
     let Some((before, after)) = phrase.split_once('*') else { return message.replace(phrase, words) };
     let is_in_id = |character: char| character.is_ascii_alphanumeric() || ".:-".contains(character);
     let mut translated = String::new();
     let mut rest = message;
     while let Some(first) = rest.chars().next() {
-        let from_id = rest.strip_prefix(before).filter(|from_id| from_id.starts_with(is_in_id));
-        match from_id.and_then(|from_id| from_id.trim_start_matches(is_in_id).strip_prefix(after)) {
+        let from_id = rest.strip_prefix(before).unwrap_or_default();
+        let (id, after_id) = from_id.split_at(from_id.len() - from_id.trim_start_matches(is_in_id).len());
+        match after_id.strip_prefix(after).filter(|_| !id.is_empty()) {
             Some(remainder) => {
-                translated.push_str(words);
+                translated.push_str(&words.replace('*', id));
                 rest = remainder;
             }
             None => {
@@ -106,6 +112,7 @@ mod tests {
             ("create machine: machine 10.0.0.1-3fa is gone", "set up host: Docker is stopped"),
             ("m.a: create volume (none exists yet)", "m.a: register host (it is new in the cluster)"),
             ("(fd00::1-3fa is terminated and no manager runs)", "(Docker is stopped and no manager runs)"),
+            ("shop is destroyed: 12 machines terminated", "shop is destroyed: Docker stopped on 12 hosts"),
             ("setup: this machine läuft nicht", "setup: this machine läuft nicht"),
         ] {
             assert_eq!(Wording::Hosts.translate(message), on_hosts);

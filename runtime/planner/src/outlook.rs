@@ -35,7 +35,7 @@ pub enum Next {
     },
     /// It has no step and no timer for one, and waits until a condition ends.
     Waits,
-    /// It has no step, and waits until the managers elect a leader.
+    /// It waits until the managers elect a leader.
     WaitsForElection,
     /// It has no step, and a condition needs a person.
     NeedsPerson,
@@ -169,7 +169,7 @@ impl fmt::Display for Next {
             Self::Waits => write!(f, "Kit waits for this, and then plans its next step."),
             Self::WaitsForElection => write!(
                 f,
-                "Kit has no step planned, and waits for the managers to elect a leader. If they do not, `kitc recover` looks for the reason."
+                "Kit waits for the managers to elect a leader. If they do not, `kitc recover` looks for the reason."
             ),
             Self::NeedsPerson => write!(f, "Kit has no step planned for this."),
         }

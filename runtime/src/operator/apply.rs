@@ -128,6 +128,7 @@ impl Operator {
                     self.backend.cluster(),
                     timeout.as_secs()
                 );
+                let waits_for = self.translate(&waits_for);
                 return Err(OperatorError::new(codes::NOT_FORMED, format!("{message}; waiting for {waits_for}"))
                     .with_help(if self.backend.is_provider_api_only() {
                         "run the same command again to continue; if the first manager runs, its console output and its \
@@ -170,7 +171,8 @@ impl Operator {
         if let Outcome::Refused(error) = &outcome
             && matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
         {
-            return Err(step_refused(step, error));
+            let refusal = step_refused(step, error);
+            return Err(OperatorError { message: self.translate(&refusal.message), ..refusal });
         }
         *waits_for = format!("{}: {}", step.address, step.action.verb());
         if let Some(failure) = describe_failure(&outcome) {

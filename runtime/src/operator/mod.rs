@@ -93,8 +93,9 @@ impl Operator {
         Self { backend }
     }
 
-    /// Returns a message of the planner in the words of the cluster's provider.
-    pub(crate) fn translate(&self, message: &str) -> String {
+    /// Returns a message about machines and volumes in the words of the cluster's provider.
+    #[must_use]
+    pub fn translate(&self, message: &str) -> String {
         self.backend.provider().wording().translate(message)
     }
 

@@ -376,7 +376,7 @@ fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_lea
             Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why: why.clone() },
             Some(HostProblem::Unreachable { why, .. }) => {
                 let because = if has_leader {
-                    "Kit has no restart planned for it"
+                    "the Swarm leader reports no restart"
                 } else {
                     "Kit restarts no host without a Swarm leader"
                 };
