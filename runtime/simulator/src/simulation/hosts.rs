@@ -135,6 +135,7 @@ impl Simulation {
         if self.hosts.is_none() {
             return inventory;
         }
+        inventory.self_reported = true;
         inventory.machines.retain(|machine| {
             let address = &machine.ownership.address;
             self.host_answers(from, address)
