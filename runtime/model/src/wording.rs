@@ -10,7 +10,7 @@ pub enum Wording {
     Hosts,
 }
 
-/// Phrases of the planner, and what they mean on a host. `*` stands for an ID or a number. A phrase comes before the shorter ones that it contains.
+/// Phrases of the planner, and what they mean on a host. `*` matches an ID or a number. A phrase comes before the shorter ones that it contains.
 const ON_HOSTS: &[(&str, &str)] = &[
     ("create machine and volume", "set up host"),
     ("create machine", "set up host"),

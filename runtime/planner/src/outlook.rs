@@ -1,4 +1,4 @@
-//! What Kit does next by itself, and what it leaves to a person. `kitc status`, the web page and the metrics print this, and the simulator
+//! Next steps of Kit, and problems that it leaves to a person. `kitc status`, the web page and the metrics print this, and the simulator
 //! checks it (I24).
 
 use std::fmt;
@@ -11,16 +11,16 @@ use crate::reconciler::{ControllerRole, Status};
 /// Age in milliseconds from which a controller's plan says nothing about the present. Without a leader, one observation can take half of it.
 pub const MAX_REPORT_AGE_MS: u64 = 60_000;
 
-/// What happens next in a cluster.
+/// Next steps in a cluster, as the plan of a controller has them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outlook {
-    /// Who acts.
+    /// The next step of Kit, or the reason why it has none.
     pub next: Next,
     /// Conditions of the plan. Those that need a person have the command: [`Condition::command`].
     pub conditions: Vec<BlockedCondition>,
 }
 
-/// What Kit does next.
+/// The next step of Kit, or the reason why it has none.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case", tag = "kind")]
 pub enum Next {

@@ -137,7 +137,7 @@ impl Recovery {
         }
     }
 
-    /// What `kitc status` says without a leader, if the last plan has this age.
+    /// Returns what `kitc status` says without a leader, if the last plan has this age.
     fn outlook(&self, age_ms: u64) -> Outlook {
         let cluster = (&*self.cluster.specs["A"], &self.cluster.inventory);
         outlook(false, &[(&self.controller.status(), age_ms)], Some(cluster))

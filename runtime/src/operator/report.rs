@@ -30,7 +30,7 @@ pub struct Report {
     pub health: Health,
     /// True if everything is ready and up to date, and no operation is open.
     pub converged: bool,
-    /// What Kit does next by itself, from the controller's plan.
+    /// The next step of Kit, from the controller's plan.
     pub next: Next,
     /// Random ID of the cluster. None before its first `apply`.
     pub uid: Option<String>,

@@ -3,7 +3,7 @@
 //! | on a host | in the simulated cloud |
 //! | --- | --- |
 //! | Kit sets up the host, or stops Docker | a machine is created with its volume, or terminated, at once |
-//! | the host is off | its machine is stopped, and nobody can start it but a power command or a person |
+//! | the host is off | its machine is stopped, and only a power command or a person can start it |
 //! | the host is off, frozen or cut off, or its SSH server is down | it is listed in an unknown state, and refuses requests |
 //!
 //! A person helps only when the status asks for that, or has named the host for half an hour. So a status that promises too much leads to a cluster that does not converge (I21).

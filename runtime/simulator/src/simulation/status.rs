@@ -1,4 +1,4 @@
-//! What `kitc status` says during a run, and whether it is true (I24).
+//! Statements of `kitc status` during a run, and the check that they are true (I24).
 //!
 //! The operator looks at the status with each check. It comes from the same functions as that of a real cluster.
 
@@ -57,8 +57,8 @@ impl Simulation {
     /// Returns the status of the controllers that `kitc status` reads, with the age of their plans.
     fn reports(&self) -> Vec<(Status, u64)> {
         let leader = self.cloud.leader();
-        let asked = self.controllers.iter().filter(|(member, _)| leader.as_ref().is_none_or(|it| it == *member));
-        let reports = asked.filter_map(|(_, controller)| {
+        let controllers = self.controllers.iter().filter(|(member, _)| leader.as_ref().is_none_or(|it| it == *member));
+        let reports = controllers.filter_map(|(_, controller)| {
             let status = controller.running.as_ref()?.reconciler.status();
             let age_ms = controller.clocks.now(self.at_ms).wall_ms.saturating_sub(status.planned_wall_ms?);
             Some((status, age_ms))
