@@ -58,6 +58,8 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
         let (uid, inventory) = self.check_recovery(spec, recovery).await?;
+        let voting = self.revision_with_removed_voters().await;
+        let spec = voting.as_deref().unwrap_or(spec);
         let recovered = match self.recover_hosts(&uid, spec, &inventory, recovery, progress).await? {
             Some(lost) => Recovered::StartedAgain(lost),
             None => {
@@ -87,6 +89,9 @@ impl Operator {
         recovery: &Recovery,
     ) -> Result<(ClusterUid, Inventory), OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        // The quorum needs a removed manager until its demotion is committed.
+        let voting = self.revision_with_removed_voters().await;
+        let spec = voting.as_deref().unwrap_or(spec);
         let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
         // An incomplete listing proves nothing. The recovery waits for a complete one.
         if inventory.complete && !kit_planner::is_formed(&inventory) {

@@ -246,22 +246,42 @@ impl Operator {
 
     /// Returns the latest cluster state in the caches of controllers and operators on this machine, with its revision.
     pub(super) async fn cached_revision(&self, uid: &ClusterUid) -> Option<(Versioned<ClusterState>, Arc<[u8]>)> {
-        let members = self.member_directories().into_iter();
-        // Opening a missing directory would create it.
-        let places = members.chain([self.own_cache()]).filter(|path| path.join("head.json").exists());
-        let states: Vec<StateDirectory> = places.filter_map(|path| StateDirectory::open(path).ok()).collect();
-        let cluster_state = states
+        let caches = self.caches();
+        let cluster_state = caches
             .iter()
             .filter_map(StateDirectory::cached_state)
             // The name may have belonged to another cluster before.
             .filter(|cluster_state| cluster_state.value.uid == *uid)
             .max_by_key(|cluster_state| cluster_state.version)?;
-        for state in &states {
-            if let Ok(bytes) = state.revisions().revision(&cluster_state.value.revision).await {
-                return Some((cluster_state, bytes));
+        let bytes = read_revision(&caches, &cluster_state.value.revision).await?;
+        Some((cluster_state, bytes))
+    }
+
+    /// Returns the caches of controllers and operators on this machine.
+    fn caches(&self) -> Vec<StateDirectory> {
+        let members = self.member_directories().into_iter();
+        // Opening a missing directory would create it.
+        let places = members.chain([self.own_cache()]).filter(|path| path.join("head.json").exists());
+        places.filter_map(|path| StateDirectory::open(path).ok()).collect()
+    }
+
+    /// Returns a former revision, if the cached cluster state shows that managers of it are being removed and may still vote.
+    pub(super) async fn revision_with_removed_voters(&self) -> Option<Arc<Spec>> {
+        let uid = self.cluster_claim().await.ok()??.uid;
+        let (Versioned { value: cluster_state, .. }, committed) = self.cached(&uid).await?;
+        let mut specs = Specs::from_iter([Arc::clone(&committed)]);
+        let (caches, former_revisions) = (self.caches(), specs.missing(&cluster_state));
+        if former_revisions.is_empty() {
+            return None;
+        }
+        for revision in &former_revisions {
+            let bytes = read_revision(&caches, revision).await;
+            if let Some(spec) = bytes.and_then(|bytes| spec_of(&bytes, revision).ok()) {
+                specs.insert(Arc::new(spec));
             }
         }
-        None
+        let inventory = self.list(&uid, Some(&committed)).await.ok()?;
+        specs.with_removed_voters(&cluster_state, &inventory, None)
     }
 
     /// Returns the managers of the last committed revision that this machine knows.
@@ -308,4 +328,14 @@ impl Operator {
             .await
             .unwrap_or_else(|_| Leadership::Unknown("no answer in time".to_owned()))
     }
+}
+
+/// Returns a revision from the first cache that has it.
+async fn read_revision(caches: &[StateDirectory], revision: &kit_model::RevisionId) -> Option<Arc<[u8]>> {
+    for cache in caches {
+        if let Ok(bytes) = cache.revisions().revision(revision).await {
+            return Some(bytes);
+        }
+    }
+    None
 }
