@@ -121,7 +121,6 @@ fn stale_among(nodes: &[&Node]) -> Vec<NodeId> {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeMap;
 
     use kit_model::{Availability, ManagerStatus, NodeRole, Reachability};
 
