@@ -92,6 +92,8 @@ impl<'a> Page<'a> {
         for recovery in &run.recoveries {
             let address = &recovery.address;
             match recovery.healthy_ms {
+                // A run converges only if all members of the last revision are healthy.
+                None if run.violation.is_none() => writeln!(out, "{address} was removed before it recovered.")?,
                 None => writeln!(out, "{address} has not recovered.")?,
                 Some(whole_ms) => {
                     let kept: Vec<&str> = [

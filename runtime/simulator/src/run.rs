@@ -138,8 +138,10 @@ impl Simulator {
         let cluster = Arc::new(cluster);
         let mut ready = Simulation::new(Arc::clone(&cluster), policy.clone(), BOOTSTRAP_SEED, Timeline::new(true));
         ready.run_until_converged();
-        ready.note_ready();
         let violation = ready.violation.take();
+        if violation.is_none() {
+            ready.note_ready();
+        }
         let lines = std::mem::take(&mut ready.timeline).into_lines();
         Self { cluster, policy, ready: Box::new(ready), lines, violation }
     }
