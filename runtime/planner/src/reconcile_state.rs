@@ -20,6 +20,8 @@ pub struct ReconcileState {
     began_ms: u64,
     /// Node of the Swarm leader, and the time since it leads.
     leader: Option<(NodeId, u64)>,
+    /// True if the Swarm knew the state of the leader's own node at the last observation.
+    was_leader_known: bool,
     #[serde(rename = "looked_ms")]
     observed_ms: Option<u64>,
     /// Healthy managers, and healthy members with an open operation or failures.
@@ -229,6 +231,9 @@ impl ReconcileState {
     fn observe_leader(&mut self, swarm: &SwarmView, now: Now) {
         let leader = swarm.nodes.iter().find(|node| node.manager.is_some_and(|status| status.leader));
         let unseen = self.observed_ms.is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION_MS);
+        // Each election makes the state of all nodes unknown, also if the same manager wins it.
+        let is_known = leader.is_some_and(|node| !node.is_unknown());
+        let unseen = (std::mem::replace(&mut self.was_leader_known, is_known) && !is_known) || unseen;
         let is_same = |node: &Node| !unseen && self.leader.as_ref().is_some_and(|(known, _)| *known == node.id);
         if !leader.is_some_and(is_same) {
             self.leader = leader.map(|node| (node.id.clone(), now.boot_ms));

@@ -1,7 +1,8 @@
 //! When a voter may be rebooted, demoted or terminated: one at a time, and never below the quorum.
 
 use kit_model::{
-    Action, Address, Approval, Condition, Generation, Node, NodeRole, NodeState, Operation, OperationKind, Role, Step,
+    Action, Address, Approval, Condition, Generation, MachineState, Node, NodeRole, NodeState, Operation,
+    OperationKind, Role, Step,
 };
 
 use super::{MemberContext, Planner, StepResult};
@@ -89,7 +90,8 @@ impl<'s> Planner<'s> {
         self.check_mass_failure(it)?;
         // For the leader's own machine, and for a promoted worker, the check would already take a step.
         if it.address != *input.me && matches!(it.group.role, Role::Manager | Role::Stateful) {
-            self.may_stop(it)?;
+            // After an election, the states of the other nodes are unknown, and not a reason.
+            self.may_stop(it).map_err(|condition| input.check_election().err().unwrap_or(condition))?;
         }
         Ok(grace_left_ms.max(input.reconcile_state.election_left(input.now, input.policy)))
     }
@@ -154,7 +156,8 @@ impl<'s> Planner<'s> {
     /// Checks that no other manager has an open operation, and that each has been healthy for a while.
     fn others_are_stable(&self, it: &MemberContext<'s>) -> StepResult {
         let input = self.input;
-        if let Some(address) = self.other_open(it).or_else(|| self.other_demoted(it)) {
+        if let Some(address) = self.other_open(it).or_else(|| self.other_demoted(it)).or_else(|| self.other_joining(it))
+        {
             return Err(Condition::AnotherDisrupted { address: address.clone() });
         }
         let managers = input.spec.manager_group().into_iter().flat_map(|group| &group.members);
@@ -183,6 +186,18 @@ impl<'s> Planner<'s> {
         let nodes = self.input.swarm.nodes.iter();
         let pending = nodes.filter(|node| node.manager.is_some() && node.role == NodeRole::Worker);
         planned.chain(pending.filter_map(|node| node.address.as_ref())).find(|address| **address != it.address)
+    }
+
+    /// Another manager that the revision removes before it has joined. It may get a vote at any time until its machine has stopped.
+    fn other_joining(&self, it: &MemberContext<'s>) -> Option<&Address> {
+        let input = self.input;
+        let running = input.inventory.machines.iter().filter(|machine| machine.state == MachineState::Running);
+        running.map(|machine| &machine.ownership.address).find(|address| {
+            **address != it.address
+                && input.spec.leader.as_deref() == Some(address.group())
+                && !input.spec.members.contains_key(*address)
+                && input.observed.member(address).nodes.is_empty()
+        })
     }
 
     /// True if the revision removes `it`, and the operation of `other` has to wait for that. Otherwise each would wait for the other.

@@ -128,6 +128,7 @@ impl<'s> Planner<'s> {
     fn replace_machine(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) -> StepResult {
         let input = self.input;
         let address = &it.address;
+        self.use_rejoin_order(it, operation);
         let dead = it.observed.dead();
         let newest_node = it.observed.nodes.iter().filter_map(|node| node.generation).max();
         let is_terminated = dead.is_some_and(|dead| newest_node.is_none_or(|node| node <= dead.ownership.generation))
@@ -317,6 +318,7 @@ impl<'s> Planner<'s> {
         // Without space for the next attempt, the same failure would be counted in each plan.
         self.next_state.operation(address)?;
         self.next_state.fail(address, why);
+        self.use_rejoin_order(it, Some(operation));
         let last_good = input.state.last_good.get(&it.group.name);
         let last_good = last_good.filter(|last_good| {
             operation.kind == OperationKind::Update
@@ -507,8 +509,9 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let is_used = |volume: &Volume| volume.ownership.generation < machine.ownership.generation;
         let is_late = self.start_left_ms(it, machine) == 0 && !self.is_in_setup(it, machine);
-        // A machine can join only during its operation.
-        let cannot_join = operation.is_none() || (is_late && it.observed.volume().is_some_and(is_used));
+        let had_joined = input.reconcile_state.was_healthy_with(&it.address, &machine.id);
+        // A machine can join only once, and only during its operation.
+        let cannot_join = operation.is_none() || had_joined || (is_late && it.observed.volume().is_some_and(is_used));
         cannot_join && self.had_volume(it) && !input.state.failures.contains_key(&it.address)
     }
 
@@ -555,10 +558,7 @@ impl<'s> Planner<'s> {
         if operation.is_some_and(|operation| is_former(operation, machine)) {
             return self.continue_update(it, machine, node);
         }
-        if self.is_rejoining(it, operation, machine) {
-            // The order was for the former node. It must not discard the state of the new one.
-            self.next_state.withdraw(&Approval::Rejoin(address.clone()));
-        }
+        self.use_rejoin_order(it, operation);
         if let Some(node) = node
             && (self.remove_former_node(it, node)? || self.change_node(it, operation, node)?)
         {
@@ -1009,15 +1009,29 @@ impl<'s> Planner<'s> {
             && self.is_approved(&Approval::Rejoin(it.address.clone()))
     }
 
+    /// Withdraws the order to discard the Swarm state once `operation` has a new node. The order was for the former node.
+    fn use_rejoin_order(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
+        let has_node =
+            |operation: &&Operation| it.observed.nodes.iter().any(|node| node.generation == Some(operation.generation));
+        if operation.filter(has_node).is_some_and(|operation| self.requests_new_node(it, operation)) {
+            self.next_state.withdraw(&Approval::Rejoin(it.address.clone()));
+        }
+    }
+
     /// True if `operation` created `machine` with the order to discard the Swarm state on its volume.
     fn is_rejoining(&self, it: &MemberContext<'s>, operation: Option<&Operation>, machine: &Machine) -> bool {
-        let Some(operation) = operation.filter(|operation| operation.generation == machine.ownership.generation) else {
-            return false;
-        };
+        operation.is_some_and(|operation| {
+            operation.generation == machine.ownership.generation && self.requests_new_node(it, operation)
+        })
+    }
+
+    /// True if the recorded request of `operation` has the order to discard the Swarm state, and that order is still open.
+    fn requests_new_node(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
         if !self.is_approved(&Approval::Rejoin(it.address.clone())) {
             return false;
         }
-        let (uid, token) = (&self.input.state.uid, machine.ownership.token.clone());
+        let uid = &self.input.state.uid;
+        let token = Token::of_generation(uid, &it.address, operation.generation);
         let spec = self.input.specs.get(&operation.revision);
         let request = spec.and_then(|spec| machine_request(uid, spec, &it.address, operation.generation, token));
         let hash = request.map(|request| with_boot(request, |boot| boot.new_node = true).hash);

@@ -145,6 +145,10 @@ pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
             return Err(format!("{address} is {what} while {other} is {done}"));
         }
     }
+    // A second repair may start while the first one has no machine. If both then fail, one of them has to continue.
+    if is_down && history.disruptions.get(&address).is_some_and(|own| own.ended_ms.is_none()) {
+        return Ok(());
+    }
     for (other, disruption) in &history.disruptions {
         // Docker delays a demotion while the quorum needs the vote, so the repair of a manager that is down cannot wait for it.
         let still_votes = disruption.what == "demoted" && !disruption.was_down;

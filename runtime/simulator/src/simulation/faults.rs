@@ -278,6 +278,10 @@ impl Simulation {
     fn stop_docker(&mut self) {
         for member in self.without_docker.clone() {
             if self.cloud.live_machines_at(&member).any(|machine| machine.engine == Engine::Up) {
+                // The Swarm reports a worker that has registered as ready for a while, so its start did not fail.
+                if !self.cluster.managers().contains(&member) && self.serves(&member) {
+                    self.history.creations.remove(&member);
+                }
                 self.inject(&CloudFault::FailDocker(member));
             }
         }

@@ -75,6 +75,10 @@ impl Simulation {
             }
             Effect::Mutate(call) => {
                 self.watch.note_step(&call.address);
+                if call.authority == Authority::Recovery {
+                    // The other controllers see its effects only in their next listing.
+                    self.watch.note_disturbance(self.at_ms);
+                }
                 self.queue_call(member, process, call);
             }
             Effect::StopLocalEngine { id } => {

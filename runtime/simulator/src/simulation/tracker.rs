@@ -358,7 +358,7 @@ impl Simulation {
     }
 
     /// True if a member or slot has one machine, with its IP address, its volume and a ready node.
-    fn serves(&self, address: &Address) -> bool {
+    pub(super) fn serves(&self, address: &Address) -> bool {
         let spec = &self.operator.wanted;
         let mut live = self.cloud.live_machines_at(address);
         let (Some(machine), None) = (live.next(), live.next()) else { return false };
