@@ -55,10 +55,10 @@ fn main() {
     let broken = broken.into_inner().expect("no panic");
     let simulators = create_simulators();
     let simulator_of = |seed: u64| shape_of(seed, &simulators).expect("a cluster");
-    let mut shown: BTreeMap<String, u64> = BTreeMap::new();
+    let mut counts: BTreeMap<String, u64> = BTreeMap::new();
     for (seed, run) in &broken {
         let violation = run.violation.as_ref().expect("a breach");
-        let count = shown.entry(kind_of(violation)).or_default();
+        let count = counts.entry(kind_of(violation)).or_default();
         *count += 1;
         if *count <= MAX_SHOWN {
             let shortest = simulator_of(*seed).shortest(run, 0);
@@ -72,7 +72,7 @@ fn main() {
             }
         }
     }
-    println!("{runs} runs in {seconds} s, {} with a broken invariant {shown:#?}", broken.len());
+    println!("{runs} runs in {seconds} s, {} with a broken invariant {counts:#?}", broken.len());
 }
 
 /// Returns the invariant and the start of its message, without numbers, IDs and members.

@@ -412,7 +412,7 @@ mod tests {
 
     #[tokio::test]
     async fn images_outside_the_volume_stop_a_new_node_but_not_a_returning_one() {
-        // This process stands in for containerd, with its data on another file system.
+        // This process acts as containerd, with its data on another file system.
         let (directory, root) = (tempfile::tempdir().unwrap(), tempfile::tempdir_in("/dev/shm").unwrap());
         fs::create_dir(root.path().join("io.containerd.metadata.v1.bolt")).unwrap();
         let _database = fs::File::create(root.path().join("io.containerd.metadata.v1.bolt/meta.db")).unwrap();

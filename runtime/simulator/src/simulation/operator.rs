@@ -339,10 +339,10 @@ impl Simulation {
         };
         let problems: BTreeSet<ResumeOptions> = self.blocked().iter().filter_map(problem).collect();
         let is_held = |blocked: &&BlockedCondition| matches!(blocked.reason, Condition::MassFailure { .. });
-        let held = self.blocked().iter().filter(is_held).find_map(|blocked| blocked.address.clone());
+        let member = self.blocked().iter().filter(is_held).find_map(|blocked| blocked.address.clone());
         let operator = &mut self.operator;
         if self.at_ms >= self.faults_over_ms + MASS_FAILURE_PATIENCE_MS && operator.changes.is_empty() {
-            operator.changes.extend(held.map(|member| Change::Order(member, None)));
+            operator.changes.extend(member.map(|member| Change::Order(member, None)));
         }
         operator.problems.retain(|problem, _| problems.contains(problem));
         for problem in problems {

@@ -135,15 +135,15 @@ impl SimCloud {
 
     fn listed_volume(&self, volume: &SimVolume, lags: bool) -> Volume {
         let state = volume.before.filter(|_| lags).unwrap_or(volume.state);
-        let held = |machine, attached| VolumeState::Held(Attachment { machine: self.machine_id(machine), attached });
+        let held_by = |machine, attached| VolumeState::Held(Attachment { machine: self.machine_id(machine), attached });
         Volume {
             id: volume.id.clone(),
             ownership: volume.ownership.clone(),
             state: match state {
                 SimVolumeState::Creating => VolumeState::Creating,
                 SimVolumeState::Available => VolumeState::Available,
-                SimVolumeState::Attached(machine) => held(machine, true),
-                SimVolumeState::Attaching(machine) | SimVolumeState::Detaching(machine) => held(machine, false),
+                SimVolumeState::Attached(machine) => held_by(machine, true),
+                SimVolumeState::Attaching(machine) | SimVolumeState::Detaching(machine) => held_by(machine, false),
             },
             formed: volume.formed,
         }
