@@ -289,7 +289,7 @@ impl Decision<'_> {
         let is_updated = |address: &Address| {
             old.and_then(|old| old.operations.get(address)).is_some_and(|it| it.kind == OperationKind::Update)
         };
-        // An update that fails is rolled back, whatever the other members do.
+        // A failed update is rolled back, regardless of the other members.
         if is_updated(address) {
             return Ok(());
         }
