@@ -104,7 +104,7 @@ impl Operator {
                     planned.snapshots.insert(address, snapshots.into_iter().map(|snapshot| snapshot.id).collect());
                 }
                 Err(error) => {
-                    // Without snapshots in the file, the operator has no right to list them.
+                    // A policy from an earlier version allows this only with snapshots in the file.
                     let has_snapshots = spec.volumes().any(|volume| volume.snapshots.is_some());
                     planned.snapshots_unknown = has_snapshots.then_some(error.message);
                     return;

@@ -517,6 +517,7 @@ pub fn of_operator(graph: &Graph) -> Value {
         "DescribeInstanceTypes",
         "DescribeInstances",
         "DescribeNetworkInterfaces",
+        "DescribeSnapshots",
         "DescribeSubnets",
         "DescribeTags",
         "DescribeVolumes",
