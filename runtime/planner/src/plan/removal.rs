@@ -208,6 +208,12 @@ impl<'s> Planner<'s> {
         let (input, address) = (self.input, &it.address);
         let Some(voter) = it.observed.nodes.iter().find(|node| node.may_vote()) else { return Ok(()) };
         self.check_listed(it)?;
+        // It may have joined after its removal was committed. Until it is demoted, a quorum recovery must know of its vote.
+        let votes = self.is_manager(address) && voter.role == NodeRole::Manager && voter.is_healthy_voter();
+        if let Some(volume) = it.observed.volume().filter(|volume| votes && !volume.formed) {
+            let action = Action::MarkFormed { volume: volume.id.clone() };
+            return self.add_step(address, action, "volume has the state of a manager");
+        }
         if !self.is_manager(address) && !input.state.operations.contains_key(address) {
             self.may_leave(it, self.unready_successor().as_ref())?;
         }

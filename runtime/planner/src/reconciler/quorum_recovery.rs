@@ -127,8 +127,7 @@ impl Reconciler {
         if let Err(mut condition) = self.recover(seen, why, now, out) {
             if matches!(condition, Condition::NoQuorum { .. }) {
                 let waited_ms = now.since(*self.quorum_loss.electing_ms.insert(electing_ms.unwrap_or(now.boot_ms)));
-                // If only its own Docker fails, the others may well have a leader.
-                if waited_ms >= ELECTION_TIMEOUT_MS && matches!(seen.leadership, Leadership::NoLeader(_)) {
+                if waited_ms >= ELECTION_TIMEOUT_MS {
                     let why = format!("the managers have elected no leader for {} ({why})", short_duration(waited_ms));
                     condition = Condition::NeedsRecovery { why };
                 }
