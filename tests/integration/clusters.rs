@@ -1019,10 +1019,14 @@ fn recover_ends_if_docker_fails_on_most_managers() {
 fn change_that_an_older_controller_cannot_read_is_refused() {
     let cluster = Cluster::applied();
     let pretend_format = |format: u32| {
-        let path = cluster.path(".kit/sim/demo/members/managers.m2/status.json");
-        let mut status: Value = serde_json::from_slice(&std::fs::read(&path).expect("a status")).expect("JSON");
+        // Only the leader is certain to have written a status.
+        let of_leader = std::fs::read_to_string(cluster.path(".kit/sim/demo/members/managers.m1/status.json"));
+        let text = of_leader.expect("a status").replace("managers.m1", "managers.m2");
+        let mut status: Value = serde_json::from_str(&text).expect("JSON");
         (status["state_format"], status["process"]) = (format.into(), std::process::id().into());
-        std::fs::write(path, status.to_string()).expect("written");
+        let directory = cluster.path(".kit/sim/demo/members/managers.m2");
+        std::fs::create_dir_all(&directory).expect("a directory");
+        std::fs::write(directory.join("status.json"), status.to_string()).expect("written");
     };
     pretend_format(1);
     let error = error_of(&cluster, &["replace", "workers.1"]);
