@@ -206,8 +206,9 @@ proptest! {
         }
 
         for step in &plan.steps {
-            // I11: the cluster state has an operation.
-            prop_assert!(state.intent(&step.address).is_some(), "no intent for {}", step.address);
+            // I11: the cluster state has an operation. The tag of a voter's volume needs none: the next leader sees if it is missing.
+            let is_tag = matches!(step.action, Action::MarkFormed { .. });
+            prop_assert!(is_tag || state.intent(&step.address).is_some(), "no intent for {}", step.address);
             match &step.action {
                 Action::CreateMachine(request) => {
                     // I4, I5, I10: a complete listing shows no machine, and the IP address is free.

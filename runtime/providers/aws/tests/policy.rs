@@ -200,6 +200,7 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
     for (address, _) in adoptions.iter().rev() {
         world.provider.remove_resource(&world.uid, address).await.expect("removed");
     }
+    world.provider.snapshots(&world.uid, &"a.m1".into()).await.expect("listed");
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     adopted.provider.remove_resource(&adopted.uid, &"net.vpc".into()).await.expect("released");
     let resources = adoptions.into_iter().map(|(address, described)| Resource {
