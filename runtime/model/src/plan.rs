@@ -23,6 +23,8 @@ pub struct Plan {
     pub transfer_leadership: Option<Address>,
     /// Voters before, during and after the plan.
     pub risk: Risk,
+    /// Milliseconds until the first timer ends that the plan depends on. Until then, the same observation leads to the same decisions.
+    pub next_timer_ms: Option<u64>,
 }
 
 /// Request with its reason.

@@ -27,7 +27,7 @@ mod service;
 mod start;
 mod state_update;
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -64,7 +64,9 @@ struct PlanInput<'a> {
     reconcile_state: &'a ReconcileState,
     policy: &'a Policy,
     me: &'a Address,
+    /// Each comparison with it goes through [`Self::timer`].
     now: Now,
+    next_timer_ms: Cell<Option<u64>>,
     observed: &'a ObservedState<'a>,
     voters: Voters,
     /// IP addresses of all members, once they are needed.
@@ -152,6 +154,7 @@ pub(crate) fn plan_observed(
         policy,
         me: &me.member,
         now,
+        next_timer_ms: Cell::new(None),
         group_sizes: groups::group_sizes(inventory, reconcile_state, observed),
         observed,
         voters: Voters::of(swarm),
@@ -183,6 +186,34 @@ pub(crate) fn plan_observed(
 }
 
 impl PlanInput<'_> {
+    /// Returns the time that is left of `duration_ms`, and records it for [`Plan::next_timer_ms`].
+    fn timer(&self, duration_ms: u64, elapsed_ms: u64) -> u64 {
+        let left_ms = duration_ms.saturating_sub(elapsed_ms);
+        if left_ms > 0 && self.next_timer_ms.get().is_none_or(|next_ms| left_ms < next_ms) {
+            self.next_timer_ms.set(Some(left_ms));
+        }
+        left_ms
+    }
+
+    /// Returns the time until a member has been healthy for `duration_ms`. All of it is left for one that is not healthy.
+    fn healthy_left_ms(&self, address: &Address, duration_ms: u64) -> u64 {
+        let healthy_ms = self.reconcile_state.healthy_for(address, self.now);
+        healthy_ms.map_or(duration_ms, |healthy_ms| self.timer(duration_ms, healthy_ms))
+    }
+
+    /// Returns the time until the Swarm's node states are reliable after the last election.
+    fn election_left_ms(&self) -> u64 {
+        self.timer(self.policy.after_election_ms, self.reconcile_state.elected_for(self.now))
+    }
+
+    /// Checks that a healthy member has been so for long enough to disrupt another one.
+    fn check_stable(&self, address: &Address) -> StepResult {
+        match self.healthy_left_ms(address, self.policy.stable_ms) {
+            0 => Ok(()),
+            left_ms => Err(Condition::Stabilizing { left_ms }),
+        }
+    }
+
     /// True if the Swarm was initialized. Several voters prove it even if the first volume is lost.
     fn is_formed(&self) -> bool {
         let leader = self.spec.leader.as_deref();
@@ -211,7 +242,7 @@ impl PlanInput<'_> {
 
     /// True if the member has been healthy for long enough to disrupt another one.
     fn is_stable(&self, address: &Address) -> bool {
-        self.reconcile_state.healthy_for(address, self.now) >= self.policy.stable_ms
+        self.check_stable(address).is_ok()
     }
 
     /// Checks that a machine or volume is gone: one complete listing proves it if listings are strongly consistent, else two.
@@ -229,7 +260,7 @@ impl PlanInput<'_> {
 
     /// Checks that the Swarm's node states are reliable after the last election.
     fn check_election(&self) -> StepResult {
-        match self.reconcile_state.election_left(self.now, self.policy) {
+        match self.election_left_ms() {
             0 => Ok(()),
             left_ms => Err(Condition::AfterElection { left_ms }),
         }
@@ -335,10 +366,9 @@ impl<'s> Planner<'s> {
         let policy = input.policy;
         let needed_ms = if self.next_state.has_many_failures() { policy.stable_ms } else { policy.reset_failures_ms };
         for address in input.state.failures.keys() {
-            let healthy_ms = input.reconcile_state.healthy_for(address, input.now);
             let is_removed = input.spec.content_of(address).is_none() && input.state.intent(address).is_none();
             let needed_ms = if self.is_manager(address) { policy.reset_failures_ms } else { needed_ms };
-            if is_removed || healthy_ms >= needed_ms {
+            if is_removed || input.healthy_left_ms(address, needed_ms) == 0 {
                 self.next_state.reset_failures(address);
             }
         }
@@ -438,6 +468,7 @@ impl<'s> Planner<'s> {
             steps: self.steps,
             blocked: self.blocked,
             transfer_leadership: self.transfer_leadership,
+            next_timer_ms: self.input.next_timer_ms.get(),
             risk: Risk {
                 voters: voters.entries(),
                 majority: voters.majority(),

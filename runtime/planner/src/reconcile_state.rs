@@ -205,6 +205,23 @@ impl ReconcileState {
         self.confirm_requests(observed, state, now, policy);
     }
 
+    /// Returns the first time after `after_ms` at which a request expires or may be repeated, or an absence is confirmed.
+    pub(crate) fn next_expiry_ms(&self, after_ms: u64, policy: &Policy) -> Option<u64> {
+        let requests = self.terminations.values().chain(self.unconfirmed.values());
+        let requests = requests.map(|sent_ms| sent_ms.saturating_add(policy.settle_ms));
+        let absences = self.absent.values().chain(self.absent_volumes.values()).filter(|absence| !absence.confirmed);
+        let absences = absences.map(|absence| absence.first_ms.saturating_add(policy.absence_ms));
+        let retries = self.retries.last.values();
+        let retries = retries.flat_map(|it| [it.next_ms, it.next_ms.saturating_add(policy.backoff_max_ms)]);
+        let throttled = self.retries.throttled.map(|(until_ms, _)| until_ms);
+        requests.chain(absences).chain(retries).chain(throttled).filter(|at_ms| *at_ms > after_ms).min()
+    }
+
+    /// Records that an observation at this time was the same as the last one.
+    pub(crate) fn repeat_observation(&mut self, boot_ms: u64) {
+        self.observed_ms = self.observed_ms.map(|observed_ms| observed_ms.max(boot_ms));
+    }
+
     /// Stores the boot reports of machines.
     pub fn record_boot_reports(&mut self, findings: &[(Address, BootReport)]) {
         self.findings = findings.iter().cloned().collect();
@@ -388,9 +405,9 @@ impl ReconcileState {
         self.absent_volumes.get(address).copied()
     }
 
-    /// Time since the member is healthy; 0 if it is not.
-    pub(crate) fn healthy_for(&self, address: &Address, now: Now) -> u64 {
-        self.healthy.get(address).map_or(0, |since| now.since(*since))
+    /// Time since the member is healthy.
+    pub(crate) fn healthy_for(&self, address: &Address, now: Now) -> Option<u64> {
+        self.healthy.get(address).map(|since| now.since(*since))
     }
 
     /// True if the member was healthy with this machine under this leader.
@@ -425,17 +442,15 @@ impl ReconcileState {
         self.findings.get(address)
     }
 
-    /// Time until the Swarm's node states are reliable after the last election.
-    pub(crate) fn election_left(&self, now: Now, policy: &Policy) -> u64 {
-        let since = self.leader.as_ref().map_or(now.boot_ms, |(_, since)| *since).max(self.began_ms);
-        policy.after_election_ms.saturating_sub(now.since(since))
+    /// Time since the last election.
+    pub(crate) fn elected_for(&self, now: Now) -> u64 {
+        now.since(self.leader.as_ref().map_or(now.boot_ms, |(_, since)| *since).max(self.began_ms))
     }
 
-    /// Time in which a creation for `address` may still take effect. For requests of an earlier leader, it counts from the start of
-    /// this one.
-    pub(crate) fn confirmation_wait_ms(&self, address: &Address, now: Now, policy: &Policy) -> u64 {
-        let since = self.unconfirmed.get(address).copied().unwrap_or(self.began_ms).max(self.began_ms);
-        policy.settle_ms.saturating_sub(now.since(since))
+    /// Time since the last creation for `address` that may still take effect. For requests of an earlier leader, it counts from the start
+    /// of this one.
+    pub(crate) fn unconfirmed_for(&self, address: &Address, now: Now) -> u64 {
+        now.since(self.unconfirmed.get(address).copied().unwrap_or(self.began_ms).max(self.began_ms))
     }
 
     /// Progress of the reboot in the operation of `address`, and the milliseconds since then.
@@ -443,10 +458,9 @@ impl ReconcileState {
         self.reboots.get(address).map_or((&Reboot::Unsent, 0), |(reboot, since)| (reboot, now.since(*since)))
     }
 
-    /// True if no termination of `address` can still take effect, and it has been healthy for as long.
-    pub(crate) fn survived_termination(&self, address: &Address, now: Now, policy: &Policy) -> bool {
-        let sent = self.terminations.get(address).is_some_and(|sent| now.since(*sent) < policy.settle_ms);
-        !sent && self.healthy_for(address, now) >= policy.settle_ms
+    /// True if a request of this leader to terminate the machine of `address` can still take effect.
+    pub(crate) fn may_be_terminated(&self, address: &Address) -> bool {
+        self.terminations.contains_key(address)
     }
 
     pub(crate) fn is_unconfirmed(&self, address: &Address) -> bool {

@@ -54,6 +54,8 @@ pub struct Reconciler {
     /// Time of the last write or answer. Earlier observations may lack its effect.
     settled_ms: u64,
     next_observation_ms: u64,
+    /// Time until which an observation like the last one changes nothing.
+    idle_until_ms: u64,
     stopping_engine: Option<Pending>,
     unknown_writes: u32,
     /// Highest epoch of a write without an answer. It is never used again.
@@ -143,6 +145,7 @@ impl Reconciler {
             quorum_loss: QuorumLoss::default(),
             settled_ms: 0,
             next_observation_ms: 0,
+            idle_until_ms: 0,
             stopping_engine: None,
             unknown_writes: 0,
             tried_epoch: Epoch(0),
@@ -197,10 +200,33 @@ impl Reconciler {
         self.last_state.as_ref().map(|seen| &seen.state)
     }
 
+    /// Returns the time of the boot clock until which this controller does nothing but observe, as long as each observation is the same as
+    /// the last one. The simulator skips those observations.
+    #[must_use]
+    pub fn idle_until_ms(&self) -> u64 {
+        let is_busy = self.observing.is_some()
+            || self.writing.is_some()
+            || self.requests.is_some()
+            || self.stopping_engine.is_some()
+            || !self.loading.is_empty()
+            || self.unloadable.is_some();
+        if is_busy { 0 } else { self.idle_until_ms }
+    }
+
+    /// Continues as if the last observation had been repeated until `last_ms`, which is before [`Self::idle_until_ms`]. The next one starts
+    /// at `next_ms`.
+    pub fn skip_observations(&mut self, last_ms: u64, next_ms: u64) {
+        self.next_observation_ms = next_ms;
+        if let Some(reconcile_state) = &mut self.reconcile_state {
+            reconcile_state.repeat_observation(last_ms);
+        }
+    }
+
     /// Processes an event and returns the effects to execute.
     #[must_use]
     pub fn handle(&mut self, event: Event, now: Now) -> Vec<Effect> {
         let mut out = Vec::new();
+        self.idle_until_ms = 0;
         match event {
             Event::Tick | Event::EngineStarted(_, Ok(())) => {}
             Event::Observed(id, observation) => {
@@ -401,6 +427,9 @@ impl Reconciler {
         // A quorum recovery needs the revisions, and could not read them any more.
         self.load_missing(now, out);
         self.consider_recovery(&seen, now, out);
+        if self.role == ControllerRole::Standby {
+            self.idle_until_ms = self.quorum_loss.idle_until_ms(&self.policy, now);
+        }
     }
 
     fn me(&self) -> LeaseHolder {
@@ -524,6 +553,9 @@ impl Reconciler {
         timers.update_timers(&observed, &state.value, now, &self.policy);
         let (specs, me) = (&self.specs, &self.identity);
         let planned = plan_observed(specs, &observed, &state.value, timers, &self.policy, me, now);
+        let timer_ms = planned.next_timer_ms.map(|left_ms| now.boot_ms.saturating_add(left_ms));
+        let expiry_ms = timers.next_expiry_ms(seen.begun.boot_ms, &self.policy);
+        self.idle_until_ms = timer_ms.into_iter().chain(expiry_ms).min().unwrap_or(u64::MAX);
         self.report_conditions(planned.blocked.clone(), now, out);
         self.commit_and_lease(state, planned, now, out);
     }
@@ -687,10 +719,13 @@ impl Reconciler {
         };
         let changed_state = plan.cluster_state.clone();
         self.last.plan = plan;
-        if then == AfterCommit::Nothing && !changes && !self.closes_lease(&state, is_busy, now) {
+        let closing_ms = self.lease_closing_ms(&state, is_busy);
+        if then == AfterCommit::Nothing && !changes && closing_ms.is_none_or(|closing_ms| now.boot_ms < closing_ms) {
             self.observe_in(if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms }, now);
+            self.idle_until_ms = self.idle_until_ms.min(closing_ms.unwrap_or(u64::MAX));
             return;
         }
+        self.idle_until_ms = 0;
         let mut next = changed_state.unwrap_or_else(|| Box::new(ClusterState::clone(&state)));
         let sends = matches!(then, AfterCommit::Send(_));
         let epoch = state.epoch;
@@ -712,15 +747,13 @@ impl Reconciler {
         self.writing = Some(PendingWrite { effect, state: next, then });
     }
 
-    /// True if the lease of this controller is still open in the cluster state and no longer needed. With a closed lease, a successor
-    /// does not have to wait.
-    fn closes_lease(&self, state: &ClusterState, is_busy: bool, now: Now) -> bool {
+    /// Returns the time from which the lease of this controller is no longer needed, if it is open in the cluster state. With a closed
+    /// lease, a successor does not have to wait.
+    fn lease_closing_ms(&self, state: &ClusterState, is_busy: bool) -> Option<u64> {
         let is_halted = state.destroying || state.paused.is_some();
-        let is_expired = self.last_state.as_ref().is_none_or(|seen| now.since(seen.first_ms) >= self.policy.lease_ms);
-        state.holder.as_ref() == Some(&self.me())
-            && state.lease == LeaseState::Open
-            && !is_halted
-            && (!is_busy || is_expired)
+        let is_open = state.lease == LeaseState::Open && state.holder.as_ref() == Some(&self.me());
+        let needed = self.last_state.as_ref().filter(|_| is_busy);
+        (is_open && !is_halted).then(|| needed.map_or(0, |seen| seen.first_ms.saturating_add(self.policy.lease_ms)))
     }
 
     fn on_write_result(&mut self, id: EffectId, result: CommitResult, now: Now, out: &mut Vec<Effect>) {

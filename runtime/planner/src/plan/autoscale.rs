@@ -9,6 +9,8 @@ impl<'s> Planner<'s> {
     pub(super) fn autoscale(&mut self) {
         for group in self.input.spec.groups.values() {
             if let Some(autoscale) = &group.autoscale {
+                // The cool-down depends on the wall clock, which may jump.
+                self.input.timer(1, 0);
                 let scaling = self.next_scaling(group, autoscale);
                 self.next_state.set_scaling(&group.name, scaling);
             }

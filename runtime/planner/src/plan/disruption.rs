@@ -93,7 +93,7 @@ impl<'s> Planner<'s> {
             // After an election, the states of the other nodes are unknown, and not a reason.
             self.may_stop(it).map_err(|condition| input.check_election().err().unwrap_or(condition))?;
         }
-        Ok(grace_left_ms.max(input.reconcile_state.election_left(input.now, input.policy)))
+        Ok(grace_left_ms.max(input.election_left_ms()))
     }
 
     /// Checks that a manager may be repaired, which may stop it.
@@ -162,10 +162,7 @@ impl<'s> Planner<'s> {
         }
         let managers = input.spec.manager_group().into_iter().flat_map(|group| &group.members);
         match managers.filter(|other| **other != it.address).find(|other| !input.is_stable(other)) {
-            Some(other) if input.observed.is_healthy(other) => {
-                let healthy_ms = input.reconcile_state.healthy_for(other, input.now);
-                Err(Condition::Stabilizing { left_ms: input.policy.stable_ms - healthy_ms })
-            }
+            Some(other) if input.observed.is_healthy(other) => input.check_stable(other),
             Some(other) => Err(Condition::AnotherDisrupted { address: other.clone() }),
             None => Ok(()),
         }

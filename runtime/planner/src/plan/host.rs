@@ -21,11 +21,11 @@ impl<'s> Planner<'s> {
             let open_ms = input.reconcile_state.operation_for(address, input.now);
             let boot_ms = it.group.at_least_start_timeout(input.policy.host_boot_ms);
             let failure = match input.reconcile_state.reboot(address, input.now) {
-                _ if !operation.rebooted && open_ms < input.policy.start_timeout_ms(it.group) => {
+                _ if !operation.rebooted && input.timer(input.policy.start_timeout_ms(it.group), open_ms) > 0 => {
                     return Err(stays("Kit continues its work on the host when it answers"));
                 }
                 (Reboot::Done, since_ms) if since_ms < boot_ms => {
-                    return Err(waits(true, boot_ms - since_ms));
+                    return Err(waits(true, input.timer(boot_ms, since_ms)));
                 }
                 (Reboot::Done, _) => Some("no answer after a restart"),
                 (Reboot::Refused(error), _) => Some(error.as_str()),
@@ -45,7 +45,8 @@ impl<'s> Planner<'s> {
             self.end(address);
         }
         let down_ms = input.reconcile_state.unreachable_for(address, input.now);
-        if down_ms >= it.group.grace_ms && !it.observed.has_only_down_nodes() {
+        let grace_left_ms = input.timer(it.group.grace_ms, down_ms);
+        if grace_left_ms == 0 && !it.observed.has_only_down_nodes() {
             return Err(stays("the Swarm does not report its node as down, so check its SSH server"));
         }
         if !has_power {
@@ -57,8 +58,8 @@ impl<'s> Planner<'s> {
         if let Some(node) = it.observed.nodes.first().filter(|_| !it.observed.has_only_down_nodes()) {
             return Err(Condition::NodeStillReady { node: node.id.clone() });
         }
-        if down_ms < it.group.grace_ms {
-            return Err(waits(false, self.time_to_repair(it, it.group.grace_ms - down_ms)?));
+        if grace_left_ms > 0 {
+            return Err(waits(false, self.time_to_repair(it, grace_left_ms)?));
         }
         if input.state.operations.contains_key(address) {
             // The end of the former operation is committed first, so that its reboot does not count for the next one.

@@ -61,12 +61,12 @@ impl<'s> Planner<'s> {
     /// Checks that no load balancer has connections to the machine of an open operation.
     pub(super) fn check_deregistered(&self, it: &MemberContext<'s>) -> StepResult {
         let input = self.input;
-        let left_ms = DEREGISTER_MS.saturating_sub(input.reconcile_state.operation_for(&it.address, input.now));
         for (address, balancer) in &input.inventory.load_balancers {
             let is_target = match balancer.error {
                 Some(_) => input.spec.is_target_of(&it.address, address),
                 None => it.observed.live().any(|machine| balancer.targets.contains_key(&machine.id)),
             };
+            let left_ms = input.timer(DEREGISTER_MS, input.reconcile_state.operation_for(&it.address, input.now));
             if is_target && left_ms > 0 {
                 return Err(Condition::LeavingLoadBalancer { load_balancer: address.clone(), left_ms });
             }
@@ -77,7 +77,6 @@ impl<'s> Planner<'s> {
     /// Checks that the new machine of an update gets connections, before the next machine is deregistered.
     pub(super) fn check_registered(&self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
         let input = self.input;
-        let left_ms = REGISTER_MS.saturating_sub(input.reconcile_state.healthy_for(&it.address, input.now));
         for (address, balancer) in &input.inventory.load_balancers {
             let is_done = match balancer.targets.get(&machine.id) {
                 Some(TargetState::Healthy) => true,
@@ -85,6 +84,7 @@ impl<'s> Planner<'s> {
                 Some(TargetState::Unhealthy) => balancer.healthy() == 0,
                 _ => false,
             };
+            let left_ms = input.healthy_left_ms(&it.address, REGISTER_MS);
             if !is_done && left_ms > 0 && input.spec.is_target_of(&it.address, address) {
                 return Err(Condition::JoiningLoadBalancer { load_balancer: address.clone(), left_ms });
             }

@@ -56,7 +56,8 @@ impl<'s> Planner<'s> {
             return repair::check_running(machine);
         }
         if let Err(condition) = self.may_stop(it) {
-            let survived = input.reconcile_state.survived_termination(&it.address, input.now, input.policy);
+            let survived = !input.reconcile_state.may_be_terminated(&it.address)
+                && input.healthy_left_ms(&it.address, input.policy.settle_ms) == 0;
             let is_outage = matches!(condition, Condition::OperatorTerminates { .. });
             if survived && self.transfer_leadership.is_none() && !is_outage {
                 // It came back before it was terminated. An update of it waits for its turn again, and a repair is done.
@@ -167,7 +168,8 @@ impl<'s> Planner<'s> {
     }
 
     pub(super) fn confirmation_wait_ms(&self, it: &MemberContext<'s>) -> u64 {
-        self.input.reconcile_state.confirmation_wait_ms(&it.address, self.input.now, self.input.policy)
+        let input = self.input;
+        input.timer(input.policy.settle_ms, input.reconcile_state.unconfirmed_for(&it.address, input.now))
     }
 
     /// Revision that the machine of an open operation should have now.
@@ -578,9 +580,8 @@ impl<'s> Planner<'s> {
         let must_stabilize = operation.kind == OperationKind::Update
             || (it.is_manager() && operation.kind != OperationKind::Create)
             || may_be_former;
-        if must_stabilize && !input.is_stable(address) {
-            let healthy_ms = input.reconcile_state.healthy_for(address, input.now);
-            return Err(Condition::Stabilizing { left_ms: input.policy.stable_ms - healthy_ms });
+        if must_stabilize {
+            input.check_stable(address)?;
         }
         if operation.kind == OperationKind::Update {
             self.check_registered(it, machine)?;
@@ -669,7 +670,7 @@ impl<'s> Planner<'s> {
     /// Drains a node before its machine is terminated. Returns true once its tasks have moved, or the time is over.
     pub(super) fn drain(&mut self, address: &Address, node: &Node, drain_ms: u64) -> StepResult<bool> {
         let input = self.input;
-        let left_ms = drain_ms.saturating_sub(input.reconcile_state.draining_for(node, input.now));
+        let left_ms = input.timer(drain_ms, input.reconcile_state.draining_for(node, input.now));
         if node.availability == Availability::Drain {
             let is_draining = node.running_tasks > 0 && left_ms > 0;
             return if is_draining {
@@ -924,7 +925,7 @@ impl<'s> Planner<'s> {
             let Some(policy) = wanted.snapshots else { continue };
             let Some(volume) = input.observed.member(address).volume() else { continue };
             let since_wall_ms = input.now.wall_ms.saturating_sub(policy.every_ms);
-            let is_due = input.inventory.snapshots.get(&volume.id).is_some_and(|last| *last <= since_wall_ms);
+            let is_due = input.inventory.snapshots.get(&volume.id).is_some_and(|last| input.timer(*last, since_wall_ms) == 0);
             let is_idle =
                 self.next_state.state().intent(member).is_none() && !self.steps.iter().any(|it| it.address == *address);
             // An old snapshot may be the one that is wanted.

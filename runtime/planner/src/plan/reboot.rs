@@ -17,9 +17,9 @@ impl<'s> Planner<'s> {
         let address = &it.address;
         let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
         self.check_host_is_idle(it)?;
-        let grace_ms = self.grace_ms(it, machine);
-        if has_reported && down_ms < grace_ms {
-            let grace_left_ms = self.time_to_repair(it, grace_ms - down_ms)?;
+        let grace_left_ms = input.timer(self.grace_ms(it, machine), down_ms);
+        if has_reported && grace_left_ms > 0 {
+            let grace_left_ms = self.time_to_repair(it, grace_left_ms)?;
             return Err(match it.observed.service_on(machine).and_then(|service| service.failure.clone()) {
                 Some(why) => Condition::ServiceDown { why, grace_left_ms: Some(grace_left_ms) },
                 None => Condition::NodeDown { grace_left_ms },
@@ -57,7 +57,7 @@ impl<'s> Planner<'s> {
                 // After a stop and a start, the time counts from the start.
                 let down_ms = input.reconcile_state.down_for(&it.address, input.now);
                 let reboot_ms = it.group.at_least_start_timeout(input.policy.reboot_ms);
-                match reboot_ms.saturating_sub(down_ms.map_or(since_ms, |down| down.min(since_ms))) {
+                match input.timer(reboot_ms, down_ms.map_or(since_ms, |down| down.min(since_ms))) {
                     0 => self.replace_after_reboot(it, machine, "it stayed down after a reboot"),
                     left_ms => Err(Condition::Rebooting { left_ms }),
                 }
@@ -70,7 +70,7 @@ impl<'s> Planner<'s> {
         let input = self.input;
         match input.reconcile_state.reboot(address, input.now) {
             (Reboot::Unconfirmed { .. }, since_ms) if since_ms < input.policy.settle_ms => {
-                let left_ms = input.policy.settle_ms - since_ms;
+                let left_ms = input.timer(input.policy.settle_ms, since_ms);
                 Err(Condition::OutcomeUnknown { what: "reboot machine".to_owned(), left_ms })
             }
             _ => Ok(()),

@@ -10,7 +10,7 @@ impl<'s> Planner<'s> {
     pub(super) fn start_left_ms(&self, it: &MemberContext<'s>, machine: &Machine) -> u64 {
         let input = self.input;
         let joining_ms = input.reconcile_state.joining_for(&it.address, &machine.id, input.now);
-        input.policy.start_timeout_ms(it.group).saturating_sub(joining_ms)
+        input.timer(input.policy.start_timeout_ms(it.group), joining_ms)
     }
 
     /// Returns the condition of a running machine whose node has not joined yet.

@@ -95,6 +95,15 @@ impl QuorumLoss {
         takes
     }
 
+    /// Returns the time of the next listing. There is none after a leader has lasted.
+    pub(super) fn idle_until_ms(&self, policy: &Policy, now: Now) -> u64 {
+        if self.no_leader_ms.is_none() {
+            return u64::MAX;
+        }
+        let listing_ms = self.listed_ms.map_or(now.boot_ms, |listed_ms| listed_ms.saturating_add(LISTING_EVERY_MS));
+        listing_ms.min(self.followed_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(policy.takeover_ms)))
+    }
+
     fn note_absent(&mut self, managers: &[Address], inventory: &Inventory) {
         let before = std::mem::take(&mut self.absent_ms);
         for address in managers.iter().filter(|address| inventory.machines_of(address).next().is_none()) {

@@ -103,10 +103,20 @@ impl Reconciler {
     /// Returns the status of this controller and its cluster.
     #[must_use]
     pub fn status(&self) -> Status {
+        let mut status = self.plan_status();
+        if let Some(inventory) = &self.last.inventory {
+            self.add_members(&mut status, inventory);
+        }
+        status
+    }
+
+    /// Returns [`Self::status`] without members and groups, which is enough for [`crate::outlook`].
+    #[must_use]
+    pub fn plan_status(&self) -> Status {
         let state = self.last_state.as_ref().map(|seen| &seen.state.value);
         let plan = &self.last.plan;
         let steps = plan.steps.iter();
-        let mut status = Status {
+        Status {
             member: self.identity.member.clone(),
             role: self.role,
             epoch: state.map(|state| state.epoch),
@@ -121,11 +131,7 @@ impl Reconciler {
             planned_wall_ms: self.last.planned.map(|planned| planned.wall_ms),
             risk: plan.risk,
             converged: self.last.converged,
-        };
-        if let Some(inventory) = &self.last.inventory {
-            self.add_members(&mut status, inventory);
         }
-        status
     }
 
     fn add_members(&self, status: &mut Status, inventory: &Inventory) {

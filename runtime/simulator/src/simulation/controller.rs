@@ -9,6 +9,7 @@ use kit_model::{
 };
 use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, plan, service_reports};
 
+use super::idle::Polling;
 use crate::history::{History, View};
 
 /// Wall clock at the start of a run: 2026-01-01.
@@ -100,12 +101,13 @@ pub(super) struct Running {
     pub(super) calls: VecDeque<Call>,
     /// Number of requests without an answer.
     pub(super) in_flight: usize,
+    pub(super) polling: Polling,
 }
 
 impl Running {
     pub(super) fn new(reconciler: Reconciler) -> Self {
         let lease_guard = reconciler.lease_guard();
-        Self { reconciler, lease_guard, listings: View::default(), calls: VecDeque::new(), in_flight: 0, nodes: None }
+        Self { reconciler, lease_guard, listings: View::default(), calls: VecDeque::new(), in_flight: 0, nodes: None, polling: Polling::default() }
     }
 
     /// Returns the last observation, for the invariants.
@@ -153,7 +155,7 @@ pub(super) fn check_determinism(
     else {
         return None;
     };
-    let status = decided.status();
+    let status = decided.plan_status();
     let specs: Specs = history.specs.values().cloned().collect();
     let uid = Some(state.value.uid.clone());
     let me = ControllerIdentity { member: status.member.clone(), boot_id: "".into(), uid };

@@ -46,6 +46,13 @@ struct HostOff {
     asked_ms: Option<u64>,
 }
 
+impl Hosts {
+    /// Returns the next time at which an SSH server answers again.
+    pub(super) fn next_login_ms(&self, at_ms: u64) -> Option<u64> {
+        self.without_ssh.values().copied().filter(|until_ms| *until_ms > at_ms).min()
+    }
+}
+
 /// Changes the settings of a cloud to those of hosts: each answers for itself, and executes a request at once.
 pub(super) const fn use_host_settings(settings: &mut SimSettings) {
     settings.strong_listings = true;
@@ -206,6 +213,7 @@ impl Simulation {
         // Fails for a host that was off, which starts instead.
         let _ = self.cloud.inject(&CloudFault::Reboot(address.clone()), self.at_ms);
         self.touch();
+        self.wake_controllers();
     }
 
     /// Does what the status asks of a person on hosts: switches them on. Returns whether it asks for `kitc recover`; `None` in a cloud.
@@ -237,6 +245,7 @@ impl Simulation {
         hosts.off.retain(|address, _| !switched_on.contains(address));
         for address in switched_on {
             self.touch();
+            self.wake_controllers();
             self.log(TimelineActor::Operator, "power", Some(&address), || "switches the host on".to_owned());
         }
         Some(needs_recovery)

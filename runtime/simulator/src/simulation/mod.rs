@@ -4,6 +4,7 @@ mod controller;
 mod false_reports;
 mod faults;
 mod hosts;
+mod idle;
 mod operator;
 mod queue;
 mod requests;
@@ -145,6 +146,9 @@ pub(crate) struct Simulation {
     /// Number of requests that have not arrived yet.
     requests_in_flight: usize,
     has_partial_listings: bool,
+    skips_observations: bool,
+    /// [`SimCloud::changes`], and [`SimCloud::next_change_ms`] after them.
+    next_change: (u64, u64),
     /// Version of the cluster state and [`SimCloud::changes`] when stateful services last got their orders.
     services_ordered: Option<(StateVersion, u64)>,
     /// Members that send false reports.
@@ -188,6 +192,8 @@ impl Simulation {
             decisions: 0,
             requests_in_flight: 0,
             has_partial_listings: false,
+            skips_observations: idle::skips_observations(seed),
+            next_change: (0, 0),
             services_ordered: None,
             liars: BTreeSet::new(),
             without_docker: BTreeSet::new(),
@@ -201,6 +207,7 @@ impl Simulation {
     pub(crate) fn reseed(&mut self, seed: u64) {
         self.random = Random::new(seed, Stream::Latencies);
         self.cloud.reseed(seed);
+        self.skips_observations = idle::skips_observations(seed);
     }
 
     /// Chooses the settings of the cloud for a seed. Seed 0 has those of the file.
@@ -346,6 +353,9 @@ impl Simulation {
 
     /// Executes a task that does not need a controller.
     fn execute_outside(&mut self, task: Task) {
+        if matches!(task, Task::StartFault(_) | Task::EndFault(_)) {
+            self.wake_controllers();
+        }
         match task {
             Task::StartFault(index) => self.start_fault(index),
             Task::EndFault(index) => self.end_fault(index),
@@ -363,6 +373,7 @@ impl Simulation {
         let Some(controller) = self.controllers.get_mut(member) else { return };
         let now = controller.clocks.now(self.at_ms);
         let process = controller.process;
+        controller.end_skipping(self.at_ms);
         let Some(running) = &mut controller.running else { return };
         self.decisions += 1;
         let is_checked = matches!(&event, Event::Observed(_, seen) if seen.inventory.is_some())
@@ -374,6 +385,10 @@ impl Simulation {
         let differs = former.and_then(|former| {
             let (former, event) = *former;
             controller::check_determinism(former, event, &running.reconciler, &effects, &self.history, now)
+        });
+        let differs = differs.or_else(|| {
+            let has_acted = running.polling.is_contradicted_by(&effects, self.at_ms);
+            has_acted.then(|| format!("{member} acted although nothing had changed, and no timer had ended: {effects:?}"))
         });
         let waits = running.reconciler.blocked().iter().filter(|blocked| invariants::may_depend_on_workers(blocked));
         let waits: Vec<BlockedCondition> = waits.cloned().collect();

@@ -24,6 +24,11 @@ impl<T> Queue<T> {
         self.tasks.last().map(|(at_ms, _)| *at_ms)
     }
 
+    /// Returns the time of the next matching task.
+    pub(super) fn next_ms_of(&self, matches: impl Fn(&T) -> bool) -> Option<u64> {
+        self.tasks.iter().rfind(|(_, task)| matches(task)).map(|(at_ms, _)| *at_ms)
+    }
+
     /// Removes and returns the next task.
     pub(super) fn pop(&mut self) -> Option<T> {
         self.tasks.pop().map(|(_, task)| task)

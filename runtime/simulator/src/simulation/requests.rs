@@ -42,6 +42,7 @@ impl Simulation {
     pub(super) fn perform(&mut self, member: &Address, process: u64, effect: Effect) {
         match effect {
             Effect::Observe { id, full } => {
+                self.begin_observation(member);
                 let Some(controller) = self.controllers.get(member) else { return };
                 let seen = Box::new(Observation {
                     begun: controller.clocks.now(self.at_ms),
@@ -105,9 +106,8 @@ impl Simulation {
             Effect::WakeAt { boot_ms } => {
                 let Some(controller) = self.controllers.get(member) else { return };
                 let when_ms = controller.clocks.when(boot_ms, self.at_ms);
-                self.tasks
-                    .cancel(|task| matches!(task, Task::WakeController { process: other, .. } if *other == process));
-                self.schedule(when_ms, Task::WakeController { member: member.clone(), process });
+                let when_ms = self.skip_observations(member, when_ms);
+                self.wake_at(member.clone(), process, when_ms);
             }
         }
     }

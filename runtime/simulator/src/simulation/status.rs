@@ -34,6 +34,15 @@ struct OpenPromise {
     planned_ms: u64,
 }
 
+/// Status of one controller. Times are milliseconds before now.
+struct ControllerReport {
+    status: Status,
+    /// Age of its plan.
+    planned_ms: u64,
+    /// Age of the last observation that led to this plan, or would have if it had not been skipped.
+    confirmed_ms: u64,
+}
+
 impl StatusWatch {
     /// Records an event that the status could not foresee, and that has effects until this time.
     pub(super) fn note_disturbance(&mut self, until_ms: u64) {
@@ -54,14 +63,16 @@ impl StatusWatch {
 }
 
 impl Simulation {
-    /// Returns the status of the controllers that `kitc status` reads, with the age of their plans.
-    fn reports(&self) -> Vec<(Status, u64)> {
+    /// Returns the status of the controllers that `kitc status` reads.
+    fn reports(&self) -> Vec<ControllerReport> {
         let leader = self.cloud.leader();
         let controllers = self.controllers.iter().filter(|(member, _)| leader.as_ref().is_none_or(|it| it == *member));
         let reports = controllers.filter_map(|(_, controller)| {
-            let status = controller.running.as_ref()?.reconciler.status();
-            let age_ms = controller.clocks.now(self.at_ms).wall_ms.saturating_sub(status.planned_wall_ms?);
-            Some((status, age_ms))
+            let running = controller.running.as_ref()?;
+            let status = running.reconciler.plan_status();
+            let planned_ms = controller.clocks.now(self.at_ms).wall_ms.saturating_sub(status.planned_wall_ms?);
+            let confirmed_ms = planned_ms.min(self.at_ms - running.polling.confirmed_ms(self.at_ms));
+            Some(ControllerReport { status, planned_ms, confirmed_ms })
         });
         reports.collect()
     }
@@ -71,8 +82,8 @@ impl Simulation {
         self.outlook_from(&self.reports(), inventory)
     }
 
-    fn outlook_from(&self, reports: &[(Status, u64)], inventory: Option<&Inventory>) -> Outlook {
-        let reports: Vec<(&Status, u64)> = reports.iter().map(|(status, age_ms)| (status, *age_ms)).collect();
+    fn outlook_from(&self, reports: &[ControllerReport], inventory: Option<&Inventory>) -> Outlook {
+        let reports: Vec<(&Status, u64)> = reports.iter().map(|report| (&report.status, report.confirmed_ms)).collect();
         outlook(self.cloud.leader().is_some(), &reports, Some(&*self.operator.wanted).zip(inventory))
     }
 
@@ -91,22 +102,22 @@ impl Simulation {
         }
         let Next::Acts { promises } = next else { return };
         // The newest plan gives the latest deadline, whichever controller made the promise.
-        let age_ms = reports.iter().map(|(_, age_ms)| *age_ms).min().unwrap_or(0);
-        let planned_ms = self.at_ms.saturating_sub(age_ms);
+        let Some(newest) = reports.iter().min_by_key(|report| report.planned_ms) else { return };
+        let planned_ms = self.at_ms.saturating_sub(newest.planned_ms);
         // I14 checks that the steps of a plan are sent.
         for promise in promises.into_iter().filter(|promise| promise.within_ms > 0) {
             let is_open = self.watch.promises.iter().any(|open| open.promise.group() == promise.group());
-            if !is_open && self.watch.was_quiet_since(planned_ms) {
+            if !is_open && self.watch.was_quiet_since(self.at_ms - newest.confirmed_ms) {
                 self.watch.promises.push(OpenPromise { promise, planned_ms });
             }
         }
     }
 
     /// Describes a repair that has not started by the promised time, although it is still needed.
-    fn broken_promise(&mut self, reports: &[(Status, u64)]) -> Option<String> {
+    fn broken_promise(&mut self, reports: &[ControllerReport]) -> Option<String> {
         let mut promises = std::mem::take(&mut self.watch.promises);
         // A recovery that has started may have to wait for a machine that is shutting down.
-        let is_recovering = reports.iter().any(|(status, _)| status.role == ControllerRole::Recovering);
+        let is_recovering = reports.iter().any(|report| report.status.role == ControllerRole::Recovering);
         let lacks_managers = self.history.no_answers.is_some_and(|(_, until_ms)| until_ms.is_none());
         promises.retain(|open| match &open.promise.address {
             Some(address) => !self.is_ready(address),

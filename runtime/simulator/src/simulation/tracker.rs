@@ -99,6 +99,9 @@ impl Simulation {
             return;
         }
         self.repeat_faults();
+        if self.cloud.changes() != self.tracker.changes {
+            self.wake_controllers();
+        }
         self.tracker.changes = self.cloud.changes();
         self.track_commits();
         self.track_boots();

@@ -201,13 +201,36 @@ impl SimCloud {
 
     /// Returns true if a change at `since_ms` is not visible in listings yet.
     fn lags(&self, key: Key, since_ms: u64) -> bool {
+        self.now_ms < self.visible_ms(key, since_ms)
+    }
+
+    /// Returns the time from which listings show a change at `since_ms`.
+    fn visible_ms(&self, key: Key, since_ms: u64) -> u64 {
         let lag = self.settings.listing_lag_ms;
-        if lag == 0 || self.settings.strong_listings {
-            return false;
+        if lag == 0 || self.settings.strong_listings || since_ms + lag <= self.now_ms {
+            return 0;
         }
         // Each change has its own delay, which is the same for all clients.
         let extra = if self.now_ms < self.faults.lag_until_ms { lag } else { 0 };
-        self.now_ms < since_ms + extra.max(mix(key ^ since_ms) % (lag + 1))
+        since_ms + extra.max(mix(key ^ since_ms) % (lag + 1))
+    }
+
+    /// Calls `note` with each time at which listings change by themselves.
+    pub(super) fn note_listing_changes(&self, note: &mut impl FnMut(u64)) {
+        note(self.faults.throttled_until_ms);
+        note(self.faults.lag_until_ms);
+        if self.faults.partial_listings > 0 {
+            note(self.now_ms + 1);
+        }
+        for (key, machine) in &self.machines {
+            note(self.visible_ms(*key, machine.made_ms));
+            note(self.visible_ms(*key, machine.since_ms));
+            note(machine.unknown_until_ms);
+        }
+        for (key, volume) in &self.volumes {
+            note(self.visible_ms(*key, volume.made_ms));
+            note(self.visible_ms(*key, volume.since_ms));
+        }
     }
 
     fn unmanaged_at(&self, ip: IpAddr, uid: &ClusterUid) -> Option<String> {

@@ -153,6 +153,21 @@ impl SimCloud {
         self.timers.first().map(|(at, _)| *at)
     }
 
+    /// Returns the first time at which a listing or an answer of the Swarm may differ from the present one, unless a request or a fault
+    /// changes something before.
+    #[must_use]
+    pub fn next_change_ms(&self) -> u64 {
+        let mut next_ms = self.next_event_ms().unwrap_or(u64::MAX);
+        let mut note = |at_ms: u64| {
+            if at_ms > self.now_ms {
+                next_ms = next_ms.min(at_ms);
+            }
+        };
+        self.note_listing_changes(&mut note);
+        self.note_swarm_changes(&mut note);
+        next_ms
+    }
+
     /// Processes all timers until `now_ms`. Time never goes back.
     pub fn advance(&mut self, now_ms: u64) {
         let mut steps = 0;

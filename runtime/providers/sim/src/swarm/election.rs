@@ -250,6 +250,12 @@ impl SimCloud {
 }
 
 impl Link {
+    /// Returns the time from which the leader reports a node without a connection as down. It differs between nodes.
+    pub(crate) fn down_ms(self, node: Key, elected_ms: u64, settings: &crate::SimSettings) -> u64 {
+        let spread = settings.down.to_ms.saturating_sub(settings.down.from_ms) + 1;
+        self.since_ms.max(elected_ms) + settings.down.from_ms + node % spread
+    }
+
     /// Returns the state of a node that the leader reports.
     pub(crate) fn state(self, node: Key, elected_ms: u64, now: u64, settings: &crate::SimSettings) -> NodeState {
         if self.up {
@@ -262,10 +268,7 @@ impl Link {
             }
             return self.before;
         }
-        // The time differs between nodes.
-        let spread = settings.down.to_ms.saturating_sub(settings.down.from_ms) + 1;
-        let timeout_ms = settings.down.from_ms + node % spread;
-        if now >= self.since_ms.max(elected_ms) + timeout_ms {
+        if now >= self.down_ms(node, elected_ms, settings) {
             NodeState::Down
         } else if self.since_ms < elected_ms {
             NodeState::Unknown

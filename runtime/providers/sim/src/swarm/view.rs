@@ -48,6 +48,31 @@ impl SimCloud {
         SwarmView { nodes, ..SwarmView::default() }
     }
 
+    /// Calls `note` with each time at which the leadership or the list of nodes changes by itself.
+    pub(crate) fn note_swarm_changes(&self, note: &mut impl FnMut(u64)) {
+        let (Some(swarm), settings) = (&self.swarm, &self.settings) else { return };
+        note(swarm.elected_ms.saturating_add(settings.reachability_unknown_ms));
+        note(swarm.elected_ms + settings.unknown_ms);
+        if swarm.leader.is_none() {
+            note(swarm.lost_ms.saturating_add(settings.belief.to_ms));
+        }
+        swarm.stale_leaders.values().for_each(|claim| note(claim.until_ms));
+        self.machines.values().for_each(|machine| note(machine.island_since_ms.saturating_add(settings.belief.to_ms)));
+        for (node, entry) in &swarm.entries {
+            if entry.link.up {
+                note(entry.link.since_ms + settings.ready_ms);
+            } else {
+                note(entry.link.down_ms(*node, swarm.elected_ms, settings));
+                note(entry.link.since_ms + settings.unreachable_ms);
+            }
+            if entry.availability == Availability::Drain {
+                // The tasks end at equal intervals.
+                let tasks = u64::from(settings.tasks_per_node);
+                (0..tasks).for_each(|left| note(entry.availability_ms + settings.task_stop_ms - left * settings.task_stop_ms / tasks));
+            }
+        }
+    }
+
     fn node_of(&self, node: Key, entry: &Entry) -> Node {
         let now = self.now_ms();
         let swarm = self.swarm.as_ref();
