@@ -130,6 +130,9 @@ fn digest(parts: &[&[u8]]) -> String {
     format!("{first_half:032x}")
 }
 
+/// Number of the 32 digits of a token that [`Token::in_revision`] keeps.
+const STEM_DIGITS: usize = 24;
+
 impl Token {
     /// Returns the token for the machine of `address`.
     #[must_use]
@@ -164,6 +167,24 @@ impl Token {
             dead.as_str().as_bytes(),
             content.as_str().as_bytes(),
         ]))
+    }
+
+    /// Returns this token for the request of one revision. The requests of two revisions differ even if their machines do not, and a
+    /// provider refuses a token with other parameters.
+    #[must_use]
+    pub fn in_revision(&self, revision: &RevisionId) -> Self {
+        let end = digest(&[b"kit revision", revision.as_str().as_bytes()]);
+        Self::new(format!("{}{}", self.stem(), &end[STEM_DIGITS..]))
+    }
+
+    /// True if two tokens are equal apart from [`Self::in_revision`]. Earlier versions of Kit did not use that.
+    #[must_use]
+    pub fn has_stem_of(&self, other: &Self) -> bool {
+        self.stem() == other.stem()
+    }
+
+    fn stem(&self) -> &str {
+        self.as_str().get(..STEM_DIGITS).unwrap_or(self.as_str())
     }
 
     /// Returns the next token, if the result of this one is lost.

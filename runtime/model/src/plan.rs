@@ -565,7 +565,9 @@ impl fmt::Display for Condition {
             }
             Self::HostUnreachable { why, because } => write!(f, "host does not answer ({why}); {because}"),
             Self::BootFailed { why } => write!(f, "boot failed, and is repeated: {why}"),
-            Self::NeedsRecovery { why } => write!(f, "{why}, so the cluster cannot recover by itself"),
+            Self::NeedsRecovery { why } => {
+                write!(f, "{why}; without a Swarm leader, the cluster cannot recover by itself")
+            }
             Self::PromotedByHand { .. } => write!(
                 f,
                 "its node was promoted by hand and counts for the quorum, but the file has it as a worker. Demote it on a manager"

@@ -58,7 +58,7 @@ const ON_HOSTS: &[(&str, &str)] = &[
     ("machine is outdated", "its setup is outdated"),
     ("machine is running;", "the host is being set up;"),
     ("machine was rebooted; it is replaced", "host was rebooted; Kit stops Docker and sets it up again"),
-    ("* is terminated and no manager runs", "Docker is stopped and no manager runs"),
+    ("* is terminated and the Swarm has no leader", "Docker is stopped and the Swarm has no leader"),
     ("before its machine is replaced", "before Docker stops"),
     ("an operator wants a new machine for it", "an operator wants it set up again"),
     ("an operator wants a new one", "an operator wants it set up again"),
@@ -111,7 +111,10 @@ mod tests {
             ("terminate machine: machine is outdated", "stop Docker: its setup is outdated"),
             ("create machine: machine 10.0.0.1-3fa is gone", "set up host: Docker is stopped"),
             ("m.a: create volume (none exists yet)", "m.a: register host (it is new in the cluster)"),
-            ("(fd00::1-3fa is terminated and no manager runs)", "(Docker is stopped and no manager runs)"),
+            (
+                "(fd00::1-3fa is terminated and the Swarm has no leader)",
+                "(Docker is stopped and the Swarm has no leader)",
+            ),
             ("shop is destroyed: 12 machines terminated", "shop is destroyed: Docker stopped on 12 hosts"),
             ("setup: this machine läuft nicht", "setup: this machine läuft nicht"),
         ] {

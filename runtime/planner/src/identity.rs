@@ -3,7 +3,12 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use kit_model::{Address, Claim, Generation, Inventory, MEMBER_LABEL, Machine, Node, NodeState, SwarmView};
+use kit_model::{
+    Address, Claim, Generation, Inventory, Leadership, MEMBER_LABEL, Machine, MachineState, Node, NodeState,
+    Observation, SwarmView,
+};
+
+use crate::plan::service_reports;
 
 /// Returns `swarm` with the proven member or slot and generation of each node.
 ///
@@ -27,6 +32,21 @@ pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
         Node { address, generation, ..node.clone() }
     };
     SwarmView { nodes: swarm.nodes.iter().map(identified).collect(), services: swarm.services.clone() }
+}
+
+/// Returns the nodes and services of an observation on the manager `me`, as in [`identify_nodes`]. If it leads, it knows that the leader's
+/// node is its own, even without a record and without engine labels.
+#[must_use]
+pub fn identify_observed(seen: &Observation, swarm: &SwarmView, inventory: &Inventory, me: &Address) -> SwarmView {
+    let mut swarm = SwarmView { services: service_reports(&seen.boot_reports), ..identify_nodes(swarm, inventory) };
+    let is_anonymous_leader = |node: &&mut Node| node.address.is_none() && node.manager.is_some_and(|it| it.leader);
+    if seen.leadership == Leadership::Leader
+        && let Some(node) = swarm.nodes.iter_mut().find(is_anonymous_leader)
+        && let Some(machine) = inventory.machines_of(me).find(|machine| machine.state == MachineState::Running)
+    {
+        (node.address, node.generation) = (Some(me.clone()), Some(machine.ownership.generation));
+    }
+    swarm
 }
 
 /// Machines that are not terminated.
@@ -88,7 +108,7 @@ impl<'a> LiveMachines<'a> {
 
 #[cfg(test)]
 mod tests {
-    use kit_model::{Availability, MachineState, ManagerStatus, NodeRole, OwnershipTags, Reachability, Token};
+    use kit_model::{Availability, ManagerStatus, NodeRole, OwnershipTags, Reachability, Token};
 
     use super::*;
 

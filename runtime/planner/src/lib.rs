@@ -27,7 +27,7 @@ pub use change::{
     rollback_target,
 };
 pub use drift::{Drift, DriftKind, drift, host_problem, machine_state};
-pub use identity::identify_nodes;
+pub use identity::{identify_nodes, identify_observed};
 pub use join::{
     JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,
     tokens_rotated, tokens_to_rotate,

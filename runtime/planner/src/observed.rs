@@ -137,7 +137,11 @@ impl<'a> ObservedMember<'a> {
             let next = |other: &Machine| {
                 Token::of_recovery(&ownership.uid, &ownership.address, &machine.id, &other.ownership.content)
             };
-            self.machines.len() > 1 && self.machines.iter().any(|other| other.ownership.token == next(other))
+            // A recovery keeps the generation, or uses that of the volume.
+            let mut others = self.machines.iter().filter(|other| other.id != machine.id);
+            others.any(|other| {
+                other.ownership.generation <= ownership.generation && other.ownership.token.has_stem_of(&next(other))
+            })
         };
         let dead = self.machines.iter().copied().filter(|machine| machine.state.is_terminal() && !is_replaced(machine));
         dead.max_by_key(|machine| (machine.ownership.generation, &machine.id))
@@ -355,7 +359,8 @@ impl Specs {
         let committed = self.get(&state.revision)?;
         let votes = |address: &&Address| {
             !committed.members.contains_key(*address)
-                && inventory.volume_of(address).is_some_and(|volume| volume.formed)
+                // One with an operation may have joined before its volume was tagged.
+                && inventory.volume_of(address).is_some_and(|it| it.formed || state.operations.contains_key(*address))
                 && !self.has_left(state, swarm, address)
         };
         let count = |spec: &Spec| spec.manager_group().map_or(0, |group| group.members.iter().filter(votes).count());

@@ -345,8 +345,8 @@ fn recover_after(
                 _ => return Ok(None),
             };
             let why = match dead {
-                Some(dead) => format!("{} is terminated and no manager runs", dead.id),
-                None => "machine is gone and no manager runs".to_owned(),
+                Some(dead) => format!("{} is terminated and the Swarm has no leader", dead.id),
+                None => "machine is gone and the Swarm has no leader".to_owned(),
             };
             let mut lost = LostMachine::of(dead, volume, spec);
             if let Some(terminated) = terminated.filter(|_| dead.is_none()) {

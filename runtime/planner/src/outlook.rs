@@ -147,13 +147,14 @@ impl Promise {
 }
 
 impl Next {
-    /// Order of the plans of several controllers. One that waits may be in the middle of a recovery that the others cannot do.
+    /// Order of the plans of several controllers. One that waits may be in the middle of a recovery that the others cannot do, and one
+    /// that asks for a person may only be cut off.
     fn rank(&self) -> (u8, u64) {
         match self {
             Self::Acts { promises } => (0, promises.first().map_or(0, |promise| promise.within_ms)),
             Self::Waits => (1, 0),
-            Self::NeedsPerson => (2, 0),
-            Self::WaitsForElection => (3, 0),
+            Self::WaitsForElection => (2, 0),
+            Self::NeedsPerson => (3, 0),
             Self::Nothing => (4, 0),
             Self::Unknown => (5, 0),
         }

@@ -33,8 +33,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec, Inventory,
-    Machine, MachineState, MemberSpec, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step,
+    Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec,
+    Inventory, Machine, MachineState, MemberSpec, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step,
     StoppedUpdate, SwarmView,
 };
 
@@ -353,7 +353,7 @@ impl<'s> Planner<'s> {
             if self.next_state.operation(address).is_ok() {
                 self.next_state.fail(address, why);
                 if self.check_failures(address).is_err() {
-                    self.next_state.end(address);
+                    self.give_up(address);
                 }
             }
         }
@@ -382,7 +382,10 @@ impl<'s> Planner<'s> {
         for approval in &input.state.approvals {
             let is_unused = match approval {
                 Approval::Rejoin(address) if input.spec.content_of(address).is_none() => {
-                    input.inventory.complete && input.observed.member(address).volumes.is_empty()
+                    // A host may only not answer. Without the order, a quorum recovery would count it as a voter.
+                    let may_return =
+                        input.inventory.self_reported && input.spec.leader.as_deref() == Some(address.group());
+                    input.inventory.complete && input.observed.member(address).volumes.is_empty() && !may_return
                 }
                 Approval::ReplaceVolume(address) | Approval::Rejoin(address) => match address.owner() {
                     Some(member) => input.observed.is_healthy(&member) && input.state.intent(&member).is_none(),
@@ -525,6 +528,20 @@ impl<'s> Planner<'s> {
     fn end(&mut self, address: &Address) {
         if !self.steps.iter().any(|step| step.address == *address) {
             self.next_state.end(address);
+        }
+    }
+
+    /// Ends the operation of a member whose replacements are paused. If it drained a node that can return, that is undone first.
+    fn give_up(&mut self, address: &Address) {
+        let input = self.input;
+        let former = self.next_state.state().operations.get(address).and_then(|operation| operation.availability);
+        let former = former.filter(|former| *former != Availability::Drain && input.spec.has_volume(address));
+        let drained = input.observed.member(address).nodes.iter().find(|node| node.availability == Availability::Drain);
+        let Some((availability, node)) = former.zip(drained) else { return self.end(address) };
+        if !self.steps.iter().any(|step| step.address == *address) {
+            let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+            let result = self.add_step(address, action, "restore its availability");
+            self.report(address, result);
         }
     }
 

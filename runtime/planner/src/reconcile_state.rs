@@ -30,6 +30,8 @@ pub struct ReconcileState {
     /// Machine with which a member was healthy last.
     #[serde(rename = "served")]
     healthy_machines: BTreeMap<Address, MachineId>,
+    /// Members of `healthy` whose node lacks Kit's engine labels.
+    unlabelled: BTreeSet<Address>,
     /// Members and slots without a machine in the listings.
     absent: BTreeMap<Address, Absence>,
     /// Members without a volume in the listings.
@@ -52,6 +54,8 @@ pub struct ReconcileState {
     /// Reboots of open operations that were sent or may have been, and the time since that is known.
     #[serde(rename = "reboot_results")]
     reboots: BTreeMap<Address, (Reboot, u64)>,
+    /// Machine of each member that this leader asked to reboot last.
+    rebooted: BTreeMap<Address, MachineId>,
     /// Terminations that this leader requested.
     #[serde(rename = "ends")]
     terminations: BTreeMap<Address, u64>,
@@ -70,7 +74,7 @@ pub(crate) enum Reboot {
     Unsent,
     /// A request has no answer, or an earlier leader may have sent one. It may still take effect.
     Unconfirmed {
-        /// Number of such requests of this leader.
+        /// Number of such requests. All earlier leaders count as one.
         sent: u32,
     },
     /// The provider confirmed it.
@@ -161,6 +165,7 @@ impl ReconcileState {
         // Each timer continues only if its condition still holds.
         let before = Self {
             healthy: take(&mut self.healthy),
+            unlabelled: take(&mut self.unlabelled),
             absent: take(&mut self.absent),
             absent_volumes: take(&mut self.absent_volumes),
             down: take(&mut self.down),
@@ -264,7 +269,7 @@ impl ReconcileState {
         }
         // These reboots are from an earlier leader.
         for (address, operation) in state.operations.iter().filter(|(_, operation)| operation.rebooted) {
-            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed { sent: 0 } };
+            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed { sent: 1 } };
             self.reboots.insert(address.clone(), (reboot, now.boot_ms));
         }
     }
@@ -316,11 +321,17 @@ impl ReconcileState {
         if !observed.is_healthy(address) {
             return;
         }
-        let since = seen.before.healthy.get(address).copied().unwrap_or(seen.now.boot_ms);
-        self.healthy.insert(address.clone(), since);
-        if let Some(machine) = observed.member(address).live().next() {
-            self.healthy_machines.insert(address.clone(), machine.id.clone());
+        let member = observed.member(address);
+        let Some(machine) = member.live().next() else { return };
+        let is_unlabelled = member.node_of(machine).is_some_and(|node| !node.claims(address));
+        if is_unlabelled {
+            self.unlabelled.insert(address.clone());
         }
+        // Each boot sets the labels. Until then, the Swarm may have reported the state of the former machine.
+        let has_booted = !is_unlabelled && seen.before.unlabelled.contains(address);
+        let since = seen.before.healthy.get(address).copied().filter(|_| !has_booted);
+        self.healthy.insert(address.clone(), since.unwrap_or(seen.now.boot_ms));
+        self.healthy_machines.insert(address.clone(), machine.id.clone());
     }
 
     /// Removes requests that had a visible effect, or can no longer have one.
@@ -339,8 +350,9 @@ impl ReconcileState {
     /// Records that a request is being sent.
     pub fn sent(&mut self, call: &Call, now: Now, policy: &Policy) {
         self.retries.sent(call, now, policy);
-        match call.action {
-            Action::RebootMachine { .. } => {
+        match &call.action {
+            Action::RebootMachine { machine } => {
+                self.rebooted.insert(call.address.clone(), machine.clone());
                 let sent = match self.reboot(&call.address, now) {
                     (Reboot::Unconfirmed { sent }, _) => sent + 1,
                     _ => 1,
@@ -456,6 +468,11 @@ impl ReconcileState {
     /// Progress of the reboot in the operation of `address`, and the milliseconds since then.
     pub(crate) fn reboot(&self, address: &Address, now: Now) -> (&Reboot, u64) {
         self.reboots.get(address).map_or((&Reboot::Unsent, 0), |(reboot, since)| (reboot, now.since(*since)))
+    }
+
+    /// True if this leader asked to reboot this very machine.
+    pub(crate) fn has_rebooted(&self, machine: &Machine) -> bool {
+        self.rebooted.get(&machine.ownership.address) == Some(&machine.id)
     }
 
     /// True if a request of this leader to terminate the machine of `address` can still take effect.

@@ -17,11 +17,11 @@ use kit_model::{
 use self::hooks::count_changes;
 use self::quorum_recovery::QuorumLoss;
 pub use self::status::{ControllerRole, GroupStatus, MemberStatus, Status};
-use crate::identity::identify_nodes;
+use crate::identity::identify_observed;
 use crate::lease_guard::LeaseGuard;
 use crate::observed::Specs;
 use crate::observed::{ObservedMember, ObservedState};
-use crate::plan::{plan_observed, service_reports};
+use crate::plan::plan_observed;
 use crate::reconcile_state::ReconcileState;
 
 /// State machine of one controller.
@@ -373,9 +373,8 @@ const ELECTION_POLL_MS: u64 = 500;
 /// Handles observations: checks the leadership, loads missing revisions, waits for the previous lease, and plans.
 impl Reconciler {
     fn on_observation(&mut self, mut seen: Observation, now: Now, out: &mut Vec<Effect>) {
-        if let (Some(Ok(inventory)), Some(Ok(swarm))) = (&seen.inventory, &mut seen.swarm) {
-            let services = service_reports(&seen.boot_reports);
-            *swarm = Arc::new(SwarmView { services, ..identify_nodes(swarm, inventory) });
+        if let (Some(Ok(inventory)), Some(Ok(swarm))) = (&seen.inventory, &seen.swarm) {
+            seen.swarm = Some(Ok(Arc::new(identify_observed(&seen, swarm, inventory, &self.identity.member))));
         }
         self.observe_in(self.policy.standby_every_ms, now);
         let former = self.note_state(&seen, now);

@@ -139,13 +139,19 @@ impl LostMachine {
     }
 }
 
+/// True if a machine was created without an operation, so that its generation does not tell when.
+pub(crate) fn is_from_recovery(machine: &Machine) -> bool {
+    let tags = &machine.ownership;
+    tags.token != Token::of_generation(&tags.uid, &tags.address, tags.generation)
+}
+
 /// Returns a substitute for the ID of a machine that the provider no longer lists.
 pub(crate) fn unlisted_machine(volume: &Volume, spec: &Spec) -> MachineId {
     MachineId::new(format!("{} {}", volume.id, spec.revision))
 }
 
-/// Returns the request that creates a member's machine again while nothing can be committed. Every process arrives at the same token,
-/// so the member gets one machine. The complete listing of `listed` does not show one. `None` if the revision has no such member.
+/// Returns the request that creates a member's machine again while nothing can be committed. Every process with the same revision
+/// arrives at the same token. The IP address prevents a second machine from another one. The complete listing of `listed` does not show one. `None` if the revision has no such member.
 pub(crate) fn recreate(
     uid: &ClusterUid,
     spec: &Spec,
@@ -154,7 +160,7 @@ pub(crate) fn recreate(
     retries: &mut RetryTracker,
     listed: Now,
 ) -> Option<Action> {
-    let token = Token::of_recovery(uid, address, &lost.id, spec.content_of(address)?);
+    let token = Token::of_recovery(uid, address, &lost.id, spec.content_of(address)?).in_revision(&spec.revision);
     let token = retries.token(address, token, listed);
     let request = machine_request(uid, spec, address, lost.generation, token)?;
     // The Swarm exists, so the first manager must not initialize another one.

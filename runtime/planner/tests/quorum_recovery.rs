@@ -392,7 +392,7 @@ fn stopped_manager_starts_when_another_host_does_not_answer() {
 fn assert_needs_recovery(outlook: &Outlook, why: &str) {
     assert_eq!(outlook.next, Next::NeedsPerson, "{outlook:?}");
     let [BlockedCondition { reason, .. }] = &outlook.conditions[..] else { panic!("{outlook:?}") };
-    assert!(reason.to_string().starts_with(why), "{reason}");
+    assert!(reason.to_string().contains(why), "{reason}");
     assert_eq!(reason.command(None).as_deref(), Some("kitc recover"));
 }
 
@@ -403,7 +403,7 @@ fn too_few_answering_hosts_need_a_person() {
     it.cluster.apply("host managers.m3 power");
     it.observe(1, 200, &no_leader());
     assert_eq!(it.calls, []);
-    assert_needs_recovery(&it.outlook(0), "the hosts of 1 of 3 managers answer, and the Swarm needs 2");
+    assert_needs_recovery(&it.outlook(0), "reaches the hosts of 1 of 3 managers, and the Swarm needs 2");
 }
 
 #[test]
@@ -425,7 +425,7 @@ fn election_is_never_promised_and_ends_with_a_command() {
     it.observe(1, 290, &no_leader());
     assert_eq!(it.outlook(0).next, Next::WaitsForElection);
     it.observe(291, 20, &no_leader());
-    assert_needs_recovery(&it.outlook(0), "the managers have elected no leader for");
+    assert_needs_recovery(&it.outlook(0), "has seen no leader for");
 }
 
 #[test]

@@ -31,6 +31,8 @@ pub(crate) struct History {
     pub(crate) disruptions: BTreeMap<Address, Disruption>,
     pub(crate) voter_since: BTreeMap<NodeId, u64>,
     pub(crate) voter_down_since: BTreeMap<NodeId, u64>,
+    /// Last time when the voter of a member answered again.
+    pub(crate) voter_back_ms: BTreeMap<Address, u64>,
     pub(crate) worker_down_since: BTreeMap<Address, u64>,
     /// The last time with too few running managers for a quorum.
     pub(crate) no_quorum: Option<Span>,
@@ -187,6 +189,7 @@ impl History {
             disruptions: BTreeMap::new(),
             voter_since: BTreeMap::new(),
             voter_down_since: BTreeMap::new(),
+            voter_back_ms: BTreeMap::new(),
             worker_down_since: BTreeMap::new(),
             no_quorum: None,
             no_answers: None,
@@ -247,6 +250,7 @@ impl History {
         // Failures count for one revision.
         if self.state.as_ref().is_some_and(|old| old.revision != state.revision) {
             self.creations.clear();
+            self.repeats.clear();
         }
         // An approval resets the failures, also if the operator got no answer to its commit.
         for approval in state.approvals.iter().filter(|approval| !self.is_approved(approval)).collect::<Vec<_>>() {

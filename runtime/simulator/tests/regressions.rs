@@ -1,29 +1,34 @@
 //! Schedules that broke an invariant in the past.
 
 use kit_model::Policy;
-use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator};
+use kit_simulator::{Fault, FaultKind, SimulatedCluster, Simulator, shape_of};
 
-/// Lines with managers, workers, members of a stateful service, seed, and faults.
+/// Lines with managers, workers, members of a stateful service, seed, and faults. Without the first three, the seed selects the cluster.
 const SCHEDULES: &str = include_str!("regressions/schedules.txt");
 
 #[test]
 fn fixed_schedules_break_nothing() {
+    let shapes = SimulatedCluster::shapes().expect("the clusters");
     for line in SCHEDULES.lines().filter(|line| !line.trim().is_empty() && !line.starts_with('#')) {
-        let mut words = line.split_whitespace();
-        let mut number = || words.next().and_then(|word| word.parse::<u64>().ok()).expect(line);
-        let (managers, workers, members, seed) = (number(), number(), number(), number());
-        let flags: Vec<&str> = words.collect();
-        let faults: Vec<Fault> = flags
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let numbers: Vec<u32> = words.iter().map_while(|word| word.parse().ok()).collect();
+        let faults: Vec<Fault> = words[numbers.len()..]
             .chunks(2)
             .map(|pair| {
                 let kind = FaultKind::named(pair[0].trim_start_matches("--")).expect(line);
                 Fault::parse(kind, pair[1]).expect(line)
             })
             .collect();
-        let size = |count: u64| u32::try_from(count).expect("a size");
-        let cluster = SimulatedCluster::of_size(size(managers), size(workers)).expect("a cluster");
-        let cluster = if members > 0 { cluster.with_service(size(members)).expect("a cluster") } else { cluster };
-        let run = Simulator::new(cluster, Policy::default()).run(seed, &faults, 0, false);
+        let (cluster, seed) = match numbers[..] {
+            [seed] => (shape_of(seed.into(), &shapes).expect(line).clone(), seed),
+            [managers, workers, 0, seed] => (SimulatedCluster::of_size(managers, workers).expect(line), seed),
+            [managers, workers, members, seed] => {
+                let cluster = SimulatedCluster::of_size(managers, workers).expect(line);
+                (cluster.with_service(members).expect(line), seed)
+            }
+            _ => panic!("expected one or four numbers: {line}"),
+        };
+        let run = Simulator::new(cluster, Policy::default()).run(seed.into(), &faults, 0, false);
         assert_eq!(run.violation, None, "{line}");
     }
 }
@@ -101,7 +106,7 @@ fn controller_starts_the_manager_that_an_update_had_stopped() {
 #[test]
 fn person_recovers_hosts_when_the_status_asks() {
     let lines = on_hosts(&[(FaultKind::Kill, "managers.m1@60s"), (FaultKind::Kill, "managers.m2@60s")]);
-    assert!(lines.iter().any(|line| line.contains("the hosts of 1 of 3 managers answer")), "{lines:#?}");
+    assert!(lines.iter().any(|line| line.contains("reaches the hosts of 1 of 3 managers")), "{lines:#?}");
 }
 
 #[test]

@@ -161,6 +161,9 @@ impl<'s> Planner<'s> {
             return Err(Condition::AnotherDisrupted { address: address.clone() });
         }
         let managers = input.spec.manager_group().into_iter().flat_map(|group| &group.members);
+        // A manager that the revision removes again may have got its vote back a moment ago.
+        let removed = self.other_operations(&it.address).map(|(other, _)| other);
+        let managers = managers.chain(removed.filter(|other| input.observed.is_healthy(other)));
         match managers.filter(|other| **other != it.address).find(|other| !input.is_stable(other)) {
             Some(other) if input.observed.is_healthy(other) => input.check_stable(other),
             Some(other) => Err(Condition::AnotherDisrupted { address: other.clone() }),
@@ -200,7 +203,7 @@ impl<'s> Planner<'s> {
     /// True if the revision removes `it`, and the operation of `other` has to wait for that. Otherwise each would wait for the other.
     fn is_removed_before(&self, it: &MemberContext<'s>, other: &Address, operation: &Operation) -> bool {
         let members = &self.input.spec.members;
-        if members.contains_key(&it.address) {
+        if self.input.spec.content_of(&it.address).is_some() {
             return false;
         }
         if members.contains_key(other) {
@@ -298,6 +301,10 @@ impl<'s> Planner<'s> {
             }
             self.start(address, OperationKind::Update, &self.input.spec.revision, 0)?;
             self.next_state.operation(address)?.pending_termination.insert(machine.clone());
+            // The operator creates the new machine with the same generation, which would never fulfil an order.
+            let is_order =
+                |approval: &&Approval| matches!(approval, Approval::Replace { .. }) && approval.address() == address;
+            self.input.state.approvals.iter().filter(is_order).for_each(|order| self.next_state.withdraw(order));
         }
         Err(Condition::OperatorTerminates { machine })
     }

@@ -38,6 +38,12 @@ impl<'s> Planner<'s> {
         if let Some(machine) = pending.find(|machine| !machine.state.is_terminal()) {
             return self.terminate(it, machine);
         }
+        if operation.as_ref().is_some_and(|operation| operation.availability.is_some())
+            && let Err(condition) = self.check_failures(&it.address)
+        {
+            self.give_up(&it.address);
+            return Err(condition);
+        }
         let live: Vec<&Machine> = it.observed.live().collect();
         match live[..] {
             [] => self.replace_machine(it, operation.as_ref()),
@@ -139,7 +145,7 @@ impl<'s> Planner<'s> {
             input.check_absence(input.reconcile_state.absence(address))?;
         }
         if let Err(condition) = self.check_failures(address) {
-            self.end(address);
+            self.give_up(address);
             return Err(condition);
         }
         let Some(operation) = operation else {
@@ -253,6 +259,10 @@ impl<'s> Planner<'s> {
         if input.reconcile_state.retries.is_lost(address, &request.token, input.inventory.at) {
             return self.count_failure(it, operation, "the provider does not list the new machine", None);
         }
+        if input.reconcile_state.retries.is_lost(address, &request.token, input.now) {
+            // The next listing is late enough to decide.
+            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms: 0 });
+        }
         let hash = request.hash.clone();
         let why = it.observed.dead().map_or("none exists".to_owned(), |dead| format!("machine {} is gone", dead.id));
         self.send_creation(address, request, why)?;
@@ -331,7 +341,7 @@ impl<'s> Planner<'s> {
             self.next_state.stop_update(&it.group.name, address);
         }
         if let Err(condition) = self.check_failures(address) {
-            self.end(address);
+            self.give_up(address);
             return Err(condition);
         }
         let kind = if last_good.is_some() { OperationKind::Repair } else { operation.kind };
@@ -925,7 +935,8 @@ impl<'s> Planner<'s> {
             let Some(policy) = wanted.snapshots else { continue };
             let Some(volume) = input.observed.member(address).volume() else { continue };
             let since_wall_ms = input.now.wall_ms.saturating_sub(policy.every_ms);
-            let is_due = input.inventory.snapshots.get(&volume.id).is_some_and(|last| input.timer(*last, since_wall_ms) == 0);
+            let is_due =
+                input.inventory.snapshots.get(&volume.id).is_some_and(|last| input.timer(*last, since_wall_ms) == 0);
             let is_idle =
                 self.next_state.state().intent(member).is_none() && !self.steps.iter().any(|it| it.address == *address);
             // An old snapshot may be the one that is wanted.
@@ -959,7 +970,11 @@ impl<'s> Planner<'s> {
             self.demote(it, voter)?;
             return Ok(false);
         }
-        let Some(first) = nodes.first() else { return Ok(true) };
+        let Some(first) = nodes.first() else {
+            // A manager that a person demoted before Kit had recorded it counts as the member's node only once it is down.
+            let unrecorded = self.input.swarm.nodes_of(&it.address).next();
+            return unrecorded.map_or(Ok(true), |node| Err(Condition::NodeStillReady { node: node.id.clone() }));
+        };
         let gone: Option<&&Node> = nodes.iter().find(|node| it.observed.is_gone(node));
         let node = gone.ok_or_else(|| Condition::NodeUnknown { node: first.id.clone() })?;
         self.remove_node(&it.address, node, format!("node {} cannot come back", node.id))?;

@@ -6,6 +6,7 @@ use kit_model::{Action, Address, Condition, Machine, OperationKind, Role};
 
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::reconcile_state::Reboot;
+use crate::repair::is_from_recovery;
 
 /// Number of reboots without an answer after which a machine is replaced.
 const MAX_UNCONFIRMED: u32 = 2;
@@ -49,6 +50,10 @@ impl<'s> Planner<'s> {
             (Reboot::Unsent | Reboot::Unconfirmed { .. }, _) => {
                 self.check_reboot_settled(&it.address)?;
                 self.reboot(it, machine, false)
+            }
+            // A recovery may have created the machine after the reboot.
+            (Reboot::Done, _) if is_from_recovery(machine) && !input.reconcile_state.has_rebooted(machine) => {
+                self.reboot(it, machine, it.observed.node_of(machine).is_some())
             }
             (Reboot::Refused(error), _) => {
                 self.replace_after_reboot(it, machine, &format!("it is down, and its reboot was refused: {error}"))
@@ -100,7 +105,7 @@ impl<'s> Planner<'s> {
         if !has_joined && !self.input.reconcile_state.was_healthy_with(&it.address, &machine.id) {
             self.next_state.fail(&it.address, why);
             if let Err(condition) = self.check_failures(&it.address) {
-                self.end(&it.address);
+                self.give_up(&it.address);
                 return Err(condition);
             }
         }

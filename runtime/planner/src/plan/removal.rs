@@ -117,8 +117,17 @@ impl<'s> Planner<'s> {
             let is_ready = |address: &Address| {
                 input.observed.is_healthy(address) && self.next_state.state().intent(address).is_none()
             };
-            group.addresses().find(|address| is_new(address) && !is_ready(address))
+            group.addresses().find(|address| is_new(address) && !is_ready(address) && !self.needs_removals(address))
         })
+    }
+
+    /// True if a new member needs the IP address of a slot that cannot be replaced before the removals of its group.
+    fn needs_removals(&self, address: &Address) -> bool {
+        let input = self.input;
+        let Some(ip) = input.spec.members.get(address).and_then(|member| member.ip) else { return false };
+        let holders = input.inventory.machines.iter().filter(|it| it.ip == Some(ip) && !it.state.is_terminal());
+        let mut groups = holders.filter_map(|machine| input.spec.group_of(&machine.ownership.address));
+        groups.any(|group| group.members.is_empty() && self.surplus(group).is_some())
     }
 
     /// Checks that a worker may start to leave. One that serves stays until its `successor` is ready. Those of a group that no longer
@@ -128,7 +137,9 @@ impl<'s> Planner<'s> {
         let name = it.address.group();
         let group = self.removed_group(name).unwrap_or(it.group);
         let health = it.observed.assess(group.role, false);
-        let serves = health.may_run() && !matches!(health.node, NodeHealth::Down | NodeHealth::Missing);
+        // A listing may not show yet that a new machine runs.
+        let is_ready = it.observed.nodes.iter().any(|node| node.state == NodeState::Ready);
+        let serves = is_ready || health.may_run() && !matches!(health.node, NodeHealth::Down | NodeHealth::Missing);
         // A new member may need its IP address, and a hook has decided for itself.
         let is_urgent = it.observed.live().any(|machine| input.uses_ip_of_another(machine))
             || group.autoscale.is_some() && input.spec.groups.contains_key(name);
@@ -163,6 +174,7 @@ impl<'s> Planner<'s> {
         }
         let live: Vec<&Machine> = it.observed.live().collect();
         if !live.is_empty() {
+            self.check_cannot_vote(it)?;
             return self.terminate_removed(it, &live);
         }
         if it.observed.dead().is_none() {
@@ -179,6 +191,26 @@ impl<'s> Planner<'s> {
         self.end(address);
         self.next_state.reset_failures(address);
         Ok(())
+    }
+
+    /// Checks that a new manager cannot join any more, before it is terminated like a worker. Its ticket becomes void with the next
+    /// generation, and a join that has begun gets time to end.
+    fn check_cannot_vote(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let (input, address) = (self.input, &it.address);
+        let may_join = it.is_manager() && it.observed.nodes.is_empty();
+        let running = it.observed.live().find(|machine| machine.state == MachineState::Running);
+        let (true, Some(machine), Some(operation)) = (may_join, running, input.state.operations.get(address)) else {
+            return Ok(());
+        };
+        if operation.pending_termination.contains(&machine.id) {
+            return Ok(());
+        }
+        if operation.generation == machine.ownership.generation {
+            self.next_state.start(address, OperationKind::Remove, &input.spec.revision, 0, input.policy)?;
+        } else if input.timer(input.policy.stable_ms, input.reconcile_state.operation_for(address, input.now)) == 0 {
+            return Ok(());
+        }
+        Err(Condition::Joining { machine: machine.id.clone() })
     }
 
     /// Starts a member that has to leave its service, and attaches its volume, while no other member can remove it. The members that stay

@@ -195,6 +195,10 @@ impl<'s> Planner<'s> {
             && let Some(member) = removal.address.within_group().and_then(|id| members.get_mut(id))
         {
             member.removed_by = Some(removal.by_ip);
+            // Those that have not started yet could no longer start with the first list of members.
+            for member in members.values_mut().filter(|member| member.stage == ServiceStage::First) {
+                member.removed_by.get_or_insert(removal.by_ip);
+            }
         }
         if !members.iter().any(|(id, member)| stays(group, id, member) && member.stage == ServiceStage::Joined) {
             // No member is left to carry out an order.
@@ -255,7 +259,13 @@ impl<'s> Planner<'s> {
             return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
         }
         let is_busy = |(address, operation): &(&Address, &Operation)| {
-            **address != it.address && it.group.members.contains(address) && operation.kind != OperationKind::Remove
+            // A member that must join again itself may still have an operation from before its removal.
+            let members = self.next_state.state().services.get(&it.group.name);
+            let is_member = members.zip(address.within_group()).is_some_and(|(members, id)| members.contains_key(id));
+            **address != it.address
+                && it.group.members.contains(address)
+                && is_member
+                && operation.kind != OperationKind::Remove
         };
         let busy = self.next_state.state().operations.iter().find(is_busy).map(|(address, _)| address.clone());
         if let Some(address) = busy.or_else(|| self.unhealthy_member(it)) {

@@ -1,9 +1,10 @@
 //! Machines that start: how long they may need, and what they report in that time.
 
 use kit_graph::format_duration;
-use kit_model::{BootReport, BootStage, Condition, HostProblem, HostWork, Machine, Role, Token};
+use kit_model::{BootReport, BootStage, Condition, HostProblem, HostWork, Machine, Role};
 
 use super::{MemberContext, Planner, StepResult};
+use crate::repair::is_from_recovery;
 
 impl<'s> Planner<'s> {
     /// Returns the time that a new machine has left to start and join.
@@ -53,11 +54,10 @@ impl<'s> Planner<'s> {
     /// Returns the time that the node of a running machine may be down. A machine of a quorum recovery has the node of the lost one, which is
     /// down while the machine starts.
     pub(super) fn grace_ms(&self, it: &MemberContext<'s>, machine: &Machine) -> u64 {
-        let tags = &machine.ownership;
         let may_be_starting = it.is_manager()
             && it.group.start_timeout_ms.is_some()
             && !self.input.reconcile_state.was_healthy_with(&it.address, &machine.id)
-            && tags.token != Token::of_generation(&tags.uid, &tags.address, tags.generation);
+            && is_from_recovery(machine);
         if may_be_starting { it.group.at_least_start_timeout(it.group.grace_ms) } else { it.group.grace_ms }
     }
 

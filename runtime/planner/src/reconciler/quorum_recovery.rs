@@ -137,7 +137,11 @@ impl Reconciler {
             if matches!(condition, Condition::NoQuorum { .. }) {
                 let waited_ms = now.since(*self.quorum_loss.electing_ms.insert(electing_ms.unwrap_or(now.boot_ms)));
                 if waited_ms >= ELECTION_TIMEOUT_MS {
-                    let why = format!("the managers have elected no leader for {} ({why})", short_duration(waited_ms));
+                    let why = format!(
+                        "{} has seen no leader for {} ({why})",
+                        self.identity.member,
+                        short_duration(waited_ms)
+                    );
                     condition = Condition::NeedsRecovery { why };
                 }
             }
@@ -155,9 +159,8 @@ impl Reconciler {
         if state.destroying {
             return Err(Condition::Destroying);
         }
-        let Some(spec) = self.specs.get(&state.revision).cloned() else {
-            return Err(Condition::RevisionUnreadable { why: state.revision.to_string() });
-        };
+        // It can be read again once there is a leader.
+        let spec = self.specs.get(&state.revision).cloned().ok_or_else(no_quorum)?;
         let inventory = match &seen.inventory {
             Some(Ok(inventory)) if inventory.complete => Arc::clone(inventory),
             // The list of hosts stays incomplete until a person switches them on.
@@ -184,7 +187,8 @@ impl Reconciler {
         };
         if state.paused.is_some() {
             self.quorum_loss.short_ms = None;
-            return Err(Condition::NeedsRecovery { why: "the cluster is paused".to_owned() });
+            let why = "the cluster is paused".to_owned();
+            return Err(if is_uncertain { no_quorum() } else { Condition::NeedsRecovery { why } });
         }
         if managers.iter().any(|address| inventory.has_unreachable_host(address)) {
             // A host that does not answer may run, and wait for the vote of this manager.
@@ -391,7 +395,7 @@ impl Reconciler {
         let others = others.iter().filter(|address| may_run(address)).count();
         let answering = voters.iter().filter(|address| !inventory.has_unreachable_host(address)).count();
         let obstacle = (answering < needed).then(|| {
-            format!("the hosts of {answering} of {} managers answer, and the Swarm needs {needed}", voters.len())
+            format!("{me} reaches the hosts of {answering} of {} managers, and the Swarm needs {needed}", voters.len())
         });
         let turn = running.iter().position(|address| **address == me)?;
         Some(Shortage { turn, is_uncertain: running.len() + others >= needed, obstacle })

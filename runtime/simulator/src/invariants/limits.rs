@@ -35,7 +35,7 @@ pub(super) fn i15(input: &CheckInput<'_>) -> Result<(), String> {
 
 fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(), String> {
     let (address, token) = (&request.address, &request.token);
-    let Some(state) = input.history.state.as_deref() else { return Ok(()) };
+    let Some(state) = input.planned_state() else { return Ok(()) };
     let revisions = state.revisions().filter(|it| **it == state.revision || !state.history.contains(it));
     let groups = revisions.filter_map(|revision| input.history.specs.get(revision)?.groups.get(address.group()));
     let wanted = groups.map(|group| group.count).max().unwrap_or(0);
@@ -62,7 +62,7 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     }
     let Some(node) = input.cloud.node_on(machine) else { return Ok(()) };
     // Managers are not drained, also after a person demoted one.
-    let managers = input.history.spec().and_then(|spec| spec.manager_group());
+    let managers = input.planned_spec().and_then(|spec| spec.manager_group());
     if managers.is_some_and(|group| group.members.contains(address)) {
         return Ok(());
     }
@@ -70,12 +70,12 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     if !node.healthy || node.impersonates || node.votes || node.tasks == 0 {
         return Ok(());
     }
-    // A node that the Swarm reported as down may return while the request is on its way.
+    // A node that the Swarm reported as down may return while the request is on its way, and a new one may join.
     let mut seen = view_of(input, sent).swarm.iter().flat_map(|swarm| &swarm.nodes);
-    if seen.any(|seen| seen.id == node.id && seen.state == NodeState::Down) {
+    if seen.find(|seen| seen.id == node.id).is_none_or(|seen| seen.state == NodeState::Down) {
         return Ok(());
     }
-    let group = input.history.spec().and_then(|spec| spec.groups.get(address.group()));
+    let group = input.planned_spec().and_then(|spec| spec.groups.get(address.group()));
     let drain_ms = group.map_or(0, |group| group.drain_ms);
     let drained_ms = input.at_ms.saturating_sub(node.availability_ms);
     let tasks = node.tasks;

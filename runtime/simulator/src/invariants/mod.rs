@@ -9,8 +9,9 @@ mod quorum;
 mod services;
 
 use std::fmt;
+use std::sync::Arc;
 
-use kit_model::{Address, ClusterUid, MachineId};
+use kit_model::{Address, Authority, ClusterState, ClusterUid, MachineId, Spec};
 use kit_sim::SimCloud;
 
 use crate::history::{Event, History};
@@ -130,6 +131,22 @@ fn is_unmanaged(machine: &MachineId) -> bool {
 }
 
 impl CheckInput<'_> {
+    /// Returns the cluster state that a request was planned for, or else the committed one. An operator may commit during a lease.
+    fn planned_state(&self) -> Option<&ClusterState> {
+        if let Event::Sending(sent) = self.event
+            && let Authority::Lease(epoch) = sent.call.authority
+            && let Some(committed) = self.history.epochs.get(&epoch)
+        {
+            return Some(&committed.state);
+        }
+        self.history.state.as_deref()
+    }
+
+    /// Returns the revision of [`Self::planned_state`].
+    fn planned_spec(&self) -> Option<&Arc<Spec>> {
+        self.history.specs.get(&self.planned_state()?.revision)
+    }
+
     /// Returns the member of a machine.
     fn member_of(&self, machine: &MachineId) -> Option<&Address> {
         self.cloud.machine(machine).map(|machine| &machine.ownership.address)

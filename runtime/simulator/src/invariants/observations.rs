@@ -120,7 +120,7 @@ pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
     }
     // An operator gives up a host that does not answer by removing it from the file. If it returns, Kit stops its Docker.
     let address = &found.address;
-    let is_removed = input.history.spec().is_some_and(|spec| spec.content_of(address).is_none());
+    let is_removed = input.planned_spec().is_some_and(|spec| spec.content_of(address).is_none());
     let is_silent = |seen: &Inventory| seen.has_unreachable_host(address) || seen.machines_of(address).next().is_none();
     if input.history.has_hosts && is_removed && view_of(input, sent).inventory.as_deref().is_some_and(is_silent) {
         return Ok(());
@@ -293,7 +293,8 @@ impl Decision<'_> {
         if is_updated(address) {
             return Ok(());
         }
-        let running = running.filter(|address| !is_updated(address));
+        let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
+        let running = running.filter(|address| is_wanted(address) && !is_updated(address));
         let is_down = |address: &&Address| {
             address.group() == group && has_nodes(address, |node| node.state == NodeState::Down) && !is_paused(address)
         };

@@ -3,11 +3,13 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Approval, Authority, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId, NodeRole, Operation,
+    Action, Address, Approval, Authority, BlockedCondition, Condition, MAX_STATE_BYTES, MachineId, Node, NodeRole,
+    Operation,
 };
 use kit_sim::SimNode;
 
 use super::CheckInput;
+use super::observations::view_of;
 use crate::history::{Actor, Event, SentCall};
 
 /// Time until the leader must know that a voter is down: missed heartbeats, an observation, a write, and a lease.
@@ -57,6 +59,14 @@ fn has_just_joined(input: &CheckInput<'_>, voter: &SimNode, voters: &[SimNode]) 
 fn has_just_changed_by_hand(input: &CheckInput<'_>) -> bool {
     let history = input.history;
     history.voters_changed_ms.is_some_and(|at_ms| input.at_ms < at_ms + 2 * history.policy.lease_ms)
+}
+
+/// True if a voter was down when the request was planned, and returned less than two leases before it is sent.
+fn has_just_returned(input: &CheckInput<'_>, address: &Address) -> bool {
+    let (history, Event::Sending(sent)) = (input.history, input.event) else { return false };
+    let mut seen = view_of(input, sent).swarm.iter().flat_map(|swarm| swarm.nodes_of(address));
+    history.voter_back_ms.get(address).is_some_and(|back_ms| input.at_ms < back_ms + 2 * history.policy.lease_ms)
+        && !seen.any(Node::is_healthy_voter)
 }
 
 const fn majority(entries: usize) -> usize {
@@ -118,7 +128,8 @@ pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
         return Ok(());
     }
     // The disruption of a manager that is down stops nothing. It waits only for another one that is being repaired.
-    let is_down = input.cloud.voters().iter().all(|voter| voter.address != address || !voter.healthy);
+    let is_down = input.cloud.voters().iter().all(|voter| voter.address != address || !voter.healthy)
+        || has_just_returned(input, &address);
     let operations = || history.state.iter().flat_map(|state| &state.operations);
     let has_operation = |other: &Address| operations().any(|(address, _)| address == other);
     let is_repaired = |other: &Address| has_operation(other) && input.cloud.live_machines_at(other).next().is_some();
@@ -126,7 +137,7 @@ pub(super) fn i2(input: &CheckInput<'_>) -> Result<(), String> {
     let leader = history.spec().and_then(|spec| spec.leader.as_deref());
     // A removed manager without a vote is a worker.
     let is_manager = |other: &Address| {
-        history.spec().is_some_and(|spec| spec.members.contains_key(other))
+        input.planned_spec().is_some_and(|spec| spec.members.contains_key(other))
             || input.cloud.voters().iter().any(|voter| voter.address == *other)
     };
     let is_other =
@@ -212,6 +223,9 @@ pub(super) fn i25(input: &CheckInput<'_>) -> Result<(), String> {
 
 pub(super) fn i27(input: &CheckInput<'_>) -> Result<(), String> {
     let Some(leader) = input.history.spec().and_then(|spec| spec.leader.as_deref()) else { return Ok(()) };
+    if !matches!(input.event, Event::Changed) {
+        return Ok(());
+    }
     let is_worker = |voter: &SimNode| voter.address.group() != leader;
     match input.cloud.voters().iter().find(|voter| is_worker(voter) && !input.history.promoted.contains(&voter.address))
     {

@@ -7,7 +7,7 @@ use kit_model::{
     Address, BootId, Call, ClusterState, ControllerIdentity, Effect, Event, Inventory, MachineId, Now, RevisionId,
     ServiceReport, SwarmView, Versioned,
 };
-use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, plan, service_reports};
+use kit_planner::{LeaseGuard, Reconciler, Specs, identify_nodes, identify_observed, plan};
 
 use super::idle::Polling;
 use crate::history::{History, View};
@@ -107,7 +107,15 @@ pub(super) struct Running {
 impl Running {
     pub(super) fn new(reconciler: Reconciler) -> Self {
         let lease_guard = reconciler.lease_guard();
-        Self { reconciler, lease_guard, listings: View::default(), calls: VecDeque::new(), in_flight: 0, nodes: None, polling: Polling::default() }
+        Self {
+            reconciler,
+            lease_guard,
+            listings: View::default(),
+            calls: VecDeque::new(),
+            in_flight: 0,
+            nodes: None,
+            polling: Polling::default(),
+        }
     }
 
     /// Returns the last observation, for the invariants.
@@ -159,8 +167,7 @@ pub(super) fn check_determinism(
     let specs: Specs = history.specs.values().cloned().collect();
     let uid = Some(state.value.uid.clone());
     let me = ControllerIdentity { member: status.member.clone(), boot_id: "".into(), uid };
-    let services = service_reports(&seen.boot_reports);
-    let swarm = SwarmView { services, ..identify_nodes(swarm, inventory) };
+    let swarm = identify_observed(&seen, swarm, inventory, &me.member);
     let planned = plan(&specs, inventory, &swarm, &state.value, reconcile_state, &history.policy, &me, now);
     let steps =
         planned.steps.iter().map(|step| (step.address.clone(), step.action.verb().to_owned(), step.why.clone()));

@@ -208,6 +208,7 @@ impl Simulation {
         if let Err(error) = self.cloud.inject(fault, self.at_ms) {
             self.timeline.add(self.at_ms, TimelineActor::Fault, "spared", Level::Debug, None, || error.to_string());
         }
+        self.watch.note_disturbance(self.at_ms);
         self.touch();
     }
 

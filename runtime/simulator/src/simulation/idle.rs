@@ -84,7 +84,8 @@ impl Simulation {
         }
         let horizon_ms = self.at_ms + crate::run::CONVERGENCE_BOUND_MS;
         let timer_ms = controller.clocks.when(timer_ms.min(controller.clocks.now(horizon_ms).boot_ms), self.at_ms);
-        let until_ms = timer_ms.min(polling.unchanged_until_ms);
+        // Two milliseconds of virtual time can be one of a slow clock.
+        let until_ms = timer_ms.saturating_sub(1).min(polling.unchanged_until_ms);
         if !self.skips_observations {
             polling.idle_until_ms = until_ms;
             return wake_ms;
@@ -101,7 +102,9 @@ impl Simulation {
         for (member, controller) in &mut self.controllers {
             let Some(running) = &mut controller.running else { continue };
             (running.polling.unchanged_until_ms, running.polling.idle_until_ms) = (0, 0);
-            woken.extend(controller.end_skipping(self.at_ms).map(|next_ms| (member.clone(), controller.process, next_ms)));
+            woken.extend(
+                controller.end_skipping(self.at_ms).map(|next_ms| (member.clone(), controller.process, next_ms)),
+            );
         }
         for (member, process, next_ms) in woken {
             self.wake_at(member, process, next_ms);

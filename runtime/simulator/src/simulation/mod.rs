@@ -388,7 +388,8 @@ impl Simulation {
         });
         let differs = differs.or_else(|| {
             let has_acted = running.polling.is_contradicted_by(&effects, self.at_ms);
-            has_acted.then(|| format!("{member} acted although nothing had changed, and no timer had ended: {effects:?}"))
+            has_acted
+                .then(|| format!("{member} acted although nothing had changed, and no timer had ended: {effects:?}"))
         });
         let waits = running.reconciler.blocked().iter().filter(|blocked| invariants::may_depend_on_workers(blocked));
         let waits: Vec<BlockedCondition> = waits.cloned().collect();

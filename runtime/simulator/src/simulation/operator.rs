@@ -118,7 +118,7 @@ impl Simulation {
         if check != self.operator.checks {
             return;
         }
-        self.touch();
+        self.note_check();
         if !self.operator.is_formed {
             self.attend_to_hosts(false);
             self.create_cluster();
@@ -216,6 +216,7 @@ impl Simulation {
     }
 
     fn commit_change(&mut self, change: &Change) {
+        self.touch();
         let Some((via, Versioned { version, value: state })) = self.read_state() else { return };
         let Some((next, wanted, what)) = self.changed_state(change, &state) else {
             // It is already committed, or no longer possible.

@@ -302,6 +302,10 @@ impl Simulation {
             Some(PendingFault::CrashOnSend) => self.crash(member, "after it sent a request"),
             _ => {}
         }
+        if lost.is_some() {
+            // The controller waits for the answer.
+            self.watch.note_disturbance(timeout_ms);
+        }
         self.requests_in_flight += 1;
         self.schedule(arrive_ms, Task::Execute { sent: Box::new(sent), process, timeout_ms: lost });
     }

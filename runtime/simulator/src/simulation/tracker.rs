@@ -38,6 +38,8 @@ pub(super) struct Tracker {
     /// True if something changed since the cluster was last found not to be healthy.
     may_have_converged: bool,
     workers_checked_ms: u64,
+    /// True if there are so many workers that the last change was not checked for them.
+    has_unchecked_workers: bool,
     leader: Option<Address>,
     /// [`kit_sim::SimCloud::changes`] at the last check.
     changes: u64,
@@ -88,6 +90,12 @@ impl Simulation {
     pub(super) const fn touch(&mut self) {
         self.tracker.has_changed = true;
         self.tracker.may_have_converged = true;
+    }
+
+    /// Records a check by the operator, who may have nothing left to do afterwards.
+    pub(super) fn note_check(&mut self) {
+        self.tracker.may_have_converged = true;
+        self.tracker.has_changed |= self.tracker.has_unchecked_workers;
     }
 
     /// Records all changes since the last event, and checks the invariants.
@@ -182,11 +190,14 @@ impl Simulation {
         let at_ms = self.at_ms;
         let history = &mut self.history;
         history.voter_since.retain(|node, _| voters.iter().any(|voter| voter.id == *node));
+        let was_down: Vec<NodeId> = history.voter_down_since.keys().cloned().collect();
         history.voter_down_since.retain(|node, _| voters.iter().any(|voter| voter.id == *node && !voter.healthy));
         for voter in voters {
             history.voter_since.entry(voter.id.clone()).or_insert(at_ms);
             if !voter.healthy {
                 history.voter_down_since.entry(voter.id.clone()).or_insert(at_ms);
+            } else if was_down.contains(&voter.id) {
+                history.voter_back_ms.insert(voter.address.clone(), at_ms);
             }
         }
         if !voters.is_empty() {
@@ -262,7 +273,9 @@ impl Simulation {
     fn track_workers(&mut self) {
         let Some(spec) = self.history.spec().cloned() else { return };
         let machines: usize = spec.groups.values().map(|group| group.count as usize).sum();
-        if machines > MANY_MACHINES && self.at_ms < self.tracker.workers_checked_ms + MANY_EVERY_MS {
+        self.tracker.has_unchecked_workers =
+            machines > MANY_MACHINES && self.at_ms < self.tracker.workers_checked_ms + MANY_EVERY_MS;
+        if self.tracker.has_unchecked_workers {
             return;
         }
         self.tracker.workers_checked_ms = self.at_ms;
@@ -271,7 +284,7 @@ impl Simulation {
             for address in group.addresses() {
                 let serves = self.serves(&address);
                 self.note_service(&address, serves);
-                if !(serves && self.is_up_to_date(&address)) {
+                if !serves {
                     down.insert(address);
                 }
             }

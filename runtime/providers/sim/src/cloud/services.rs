@@ -68,7 +68,10 @@ impl SimCloud {
                     if self.change_service(address.group(), Some(&disk.cluster), remove).is_some()
                         && let Some(machine) = self.machines.get_mut(&key)
                     {
-                        machine.removed = Some((target.clone(), member.since));
+                        let removed = Some((target.clone(), member.since));
+                        if std::mem::replace(&mut machine.removed, removed) != machine.removed {
+                            self.touch();
+                        }
                     }
                 }
             }

@@ -68,7 +68,9 @@ impl SimCloud {
             if entry.availability == Availability::Drain {
                 // The tasks end at equal intervals.
                 let tasks = u64::from(settings.tasks_per_node);
-                (0..tasks).for_each(|left| note(entry.availability_ms + settings.task_stop_ms - left * settings.task_stop_ms / tasks));
+                (0..tasks).for_each(|left| {
+                    note(entry.availability_ms + settings.task_stop_ms - left * settings.task_stop_ms / tasks)
+                });
             }
         }
     }
