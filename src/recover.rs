@@ -23,7 +23,7 @@ pub(crate) struct Recover {
     #[command(flatten)]
     cluster: AnyCluster,
 
-    /// If the managers' certificates have expired, or most of their hosts are lost: restart the Swarm from the state of this manager, which must be the newest
+    /// If the managers' certificates have expired, or most of their hosts or volumes are lost: restart the Swarm from the state of this manager, which must be the newest
     #[arg(long, value_name = "MEMBER")]
     force_new_cluster: Option<String>,
 

@@ -27,7 +27,7 @@ pub(crate) struct Resume {
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
-    /// Give this member a new, empty volume; the old volume is kept, but no longer used
+    /// If this member's volume is lost or unusable, give it a new, empty one; the old one is kept. A healthy member keeps its volume
     #[arg(long, value_name = "ADDRESS")]
     replace_volume: Vec<String>,
 

@@ -196,7 +196,9 @@ impl Simulate {
         for fault in &self.schedule.0 {
             let Some(Target::Address(address)) = &fault.target else { continue };
             // Scaling may create a slot later. Members must be in the file.
-            if spec.content_of(address).is_none() && (address.slot().is_none() || spec.group_of(address).is_none()) {
+            let scales = self.schedule.0.iter().any(|fault| fault.kind == FaultKind::Scale);
+            let may_exist_later = scales && address.slot().is_some() && spec.group_of(address).is_some();
+            if spec.content_of(address).is_none() && !may_exist_later {
                 let members: Vec<&str> = spec.members.keys().map(kit_model::Address::as_str).take(MAX_SHOWN).collect();
                 let text = format!("the cluster has no machine {address}");
                 return Err(Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(

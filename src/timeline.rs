@@ -136,10 +136,10 @@ impl<'a> Page<'a> {
                 };
                 writeln!(
                     out,
-                    "{}: {} machines, {} voters, epoch {}; {} machines were created. No invariant was violated.",
+                    "{}: {} machines, {}, epoch {}; {} machines were created. No invariant was violated.",
                     self.paint("1;32", &after),
                     census.machines,
-                    census.voters,
+                    crate::formats::counted(census.voters, "voter"),
                     census.epoch,
                     census.created
                 )?;

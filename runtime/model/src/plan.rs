@@ -638,7 +638,7 @@ impl fmt::Display for Condition {
             Self::TooManyOperations => write!(f, "queued: too many operations are running"),
             Self::PairingChanged { what } => write!(f, "the revision changes {what}, which a member keeps for life"),
             Self::NoQuorum { why } if why.contains("leader") => write!(f, "{why}"),
-            Self::NoQuorum { why } => write!(f, "the Swarm has no leader: {why}"),
+            Self::NoQuorum { why } => write!(f, "this controller sees no Swarm leader: {why}"),
             Self::RecoveryPending { left_ms, why } => {
                 write!(f, "{why}; automatic recovery starts in {}", after(left_ms))
             }

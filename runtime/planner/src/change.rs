@@ -174,10 +174,10 @@ impl fmt::Display for ChangeRefused {
 
 impl std::error::Error for ChangeRefused {}
 
-/// Parameters of [`resume`].
+/// Parameters of [`resume`]. It resets the failures of each member that is named. Without any, it resets all failures and ends a pause.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Resume {
-    /// Member or slot to reset the failures of. `None` resets all failures and ends the pause.
+    /// Member or slot to retry.
     pub address: Option<Address>,
     /// Members that may get an empty volume.
     pub replace_volumes: Vec<Address>,
@@ -185,6 +185,12 @@ pub struct Resume {
     pub outages: Vec<Address>,
     /// Members that may join as a new node with their volume.
     pub rejoins: Vec<Address>,
+}
+
+impl Resume {
+    fn addresses(&self) -> impl Iterator<Item = &Address> {
+        self.address.iter().chain(&self.replace_volumes).chain(&self.outages).chain(&self.rejoins)
+    }
 }
 
 /// Returns the cluster state with the revision `new`. `base` is the revision of the operator's plan, and `committed` the current one. `can_change`
@@ -286,7 +292,7 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
     if state.destroying {
         return Err(ChangeRefused::Destroying);
     }
-    for address in what.address.iter().chain(&what.replace_volumes).chain(&what.outages).chain(&what.rejoins) {
+    for address in what.addresses() {
         let known = spec.content_of(address).is_some()
             || spec.volume(address).is_some()
             || state.operations.contains_key(address)
@@ -296,19 +302,15 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
         }
     }
     let mut next = state.clone();
-    match &what.address {
-        Some(address) => {
-            next.failures.remove(address);
-            next.stopped_updates.retain(|_, stopped| stopped.because != *address);
-        }
-        None => {
-            next.paused = None;
-            next.failures.clear();
-            next.stopped_updates.clear();
-        }
+    if *what == Resume::default() {
+        next.paused = None;
+        next.failures.clear();
+        next.stopped_updates.clear();
     }
-    for member in what.replace_volumes.iter().filter_map(Address::owner) {
+    for address in what.addresses() {
+        let member = address.owner().unwrap_or_else(|| address.clone());
         next.failures.remove(&member);
+        next.stopped_updates.retain(|_, stopped| stopped.because != member);
     }
     // The operator gives up a snapshot.
     next.approvals.retain(|approval| !(approval.is_order() && what.replace_volumes.contains(approval.address())));
@@ -890,8 +892,9 @@ mod tests {
         let both = order(&ordered, &spec, &m1, None).expect("m1 is there").approvals;
         assert!(both.contains(&restore("snap-2")), "a new machine does not cancel it");
         let empty = Resume { replace_volumes: vec![m1.clone()], ..Resume::default() };
-        let given_up = resume(&ordered, &spec, &empty).expect("m1 is there").approvals;
-        assert_eq!(given_up, BTreeSet::from([Approval::ReplaceVolume(m1.clone())]));
+        let given_up = resume(&ordered, &spec, &empty).expect("m1 is there");
+        assert!(given_up.paused.is_some(), "an approval does not end a pause");
+        assert_eq!(given_up.approvals, BTreeSet::from([Approval::ReplaceVolume(m1.clone())]));
         assert!(ordered.paused.is_some(), "an order does not end a pause");
         assert_eq!((paused.format, ordered.format), (1, 2), "an earlier kitc stops instead of ignoring it");
         let none = order(&paused, &spec, &m9, None);

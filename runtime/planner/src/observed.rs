@@ -361,14 +361,20 @@ impl Specs {
             !committed.members.contains_key(*address)
                 // One with an operation may have joined before its volume was tagged.
                 && inventory.volume_of(address).is_some_and(|it| it.formed || state.operations.contains_key(*address))
-                && !self.has_left(state, swarm, address)
+                && !self.has_left(state, inventory, swarm, address)
         };
         let count = |spec: &Spec| spec.manager_group().map_or(0, |group| group.members.iter().filter(votes).count());
         self.loaded.values().filter(|spec| count(spec) > 0).max_by_key(|spec| count(spec)).cloned()
     }
 
     /// True if the committed revision removes a manager, and it has no vote any more.
-    pub(crate) fn has_left(&self, state: &ClusterState, swarm: Option<&SwarmView>, address: &Address) -> bool {
+    pub(crate) fn has_left(
+        &self,
+        state: &ClusterState,
+        inventory: &Inventory,
+        swarm: Option<&SwarmView>,
+        address: &Address,
+    ) -> bool {
         if self.get(&state.revision).is_some_and(|spec| spec.members.contains_key(address)) {
             return false;
         }
@@ -378,7 +384,12 @@ impl Specs {
                 && (operation.availability.is_some() || !operation.pending_termination.is_empty())
         };
         let mut nodes = swarm.iter().flat_map(|swarm| swarm.nodes_of(address)).peekable();
-        state.approvals.contains(&Approval::Rejoin(address.clone()))
+        // Only Kit ends the machine of a host. One that did not answer during the removal of its node has no order to rejoin.
+        let is_stopped_host = inventory.self_reported
+            && !state.operations.contains_key(address)
+            && inventory.machines_of(address).any(|machine| machine.state.is_terminal());
+        is_stopped_host
+            || state.approvals.contains(&Approval::Rejoin(address.clone()))
             || state.operations.get(address).is_some_and(is_demoted)
             || (nodes.peek().is_some() && nodes.all(|node| node.manager.is_none()))
     }

@@ -382,10 +382,7 @@ impl<'s> Planner<'s> {
         for approval in &input.state.approvals {
             let is_unused = match approval {
                 Approval::Rejoin(address) if input.spec.content_of(address).is_none() => {
-                    // A host may only not answer. Without the order, a quorum recovery would count it as a voter.
-                    let may_return =
-                        input.inventory.self_reported && input.spec.leader.as_deref() == Some(address.group());
-                    input.inventory.complete && input.observed.member(address).volumes.is_empty() && !may_return
+                    input.inventory.complete && input.observed.member(address).volumes.is_empty()
                 }
                 Approval::ReplaceVolume(address) | Approval::Rejoin(address) => match address.owner() {
                     Some(member) => input.observed.is_healthy(&member) && input.state.intent(&member).is_none(),

@@ -74,7 +74,7 @@ pub(crate) enum Reboot {
     Unsent,
     /// A request has no answer, or an earlier leader may have sent one. It may still take effect.
     Unconfirmed {
-        /// Number of such requests. All earlier leaders count as one.
+        /// Number of such requests of this leader.
         sent: u32,
     },
     /// The provider confirmed it.
@@ -269,7 +269,7 @@ impl ReconcileState {
         }
         // These reboots are from an earlier leader.
         for (address, operation) in state.operations.iter().filter(|(_, operation)| operation.rebooted) {
-            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed { sent: 1 } };
+            let reboot = if operation.reboot_confirmed { Reboot::Done } else { Reboot::Unconfirmed { sent: 0 } };
             self.reboots.insert(address.clone(), (reboot, now.boot_ms));
         }
     }

@@ -142,3 +142,12 @@ fn manager_is_replaced_while_all_workers_fail() {
     let manager = run.recoveries.iter().find(|it| it.address.as_str() == "managers.m2").expect("its recovery");
     assert!(manager.healthy_ms.is_some_and(|healthy_ms| healthy_ms < manager.faulted_ms + 60_000), "{manager:?}");
 }
+
+#[test]
+fn managers_without_tasks_converge() {
+    let mut graph = SimulatedCluster::of_size(3, 2).expect("a cluster").graph().clone();
+    graph.groups[0].role.properties.insert("tasks".to_owned(), kit_graph::Value::Bool(false));
+    let simulator = Simulator::new(SimulatedCluster::new(graph.sealed()).expect("a cluster"), Policy::default());
+    let update = Fault::parse(FaultKind::Update, "10s").expect("a fault");
+    assert_eq!(simulator.run(1, &[update], 0, false).violation, None);
+}

@@ -206,7 +206,14 @@ impl Operator {
                     enough_since_ms = electors.as_ref().and(enough_since_ms.or(Some(now.boot_ms)));
                     let is_late = enough_since_ms.is_some_and(|since_ms| now.since(since_ms) >= election_ms);
                     if is_late && matches!(electing, ElectionAbility::Unknown(_) | ElectionAbility::Able) {
-                        return Err(self.no_election(spec, &inventory, recovery, election_ms).await);
+                        let Some(lost) = lost_volumes(spec, &inventory) else {
+                            return Err(self.no_election(spec, &inventory, recovery, election_ms).await);
+                        };
+                        let member = recovery.force_new_cluster.as_ref().filter(|it| lost.survivors == [(*it).clone()]);
+                        self.force_new_cluster(spec, member.ok_or_else(|| lost.error(spec))?, recovery, progress)
+                            .await?;
+                        electing = ElectionAbility::StartedAgain(Vec::new());
+                        continue;
                     }
                     let plan = if electors.is_some() {
                         Plan::default()
@@ -307,6 +314,39 @@ impl Operator {
             .into_iter()
             .filter(|address| now.since(*first_absent.entry(address.clone()).or_insert(now.boot_ms)) >= distance)
             .collect()
+    }
+}
+
+/// Managers of a Swarm whose majority has no volume any more.
+struct LostVolumes {
+    lost: Vec<Address>,
+    survivors: Vec<Address>,
+}
+
+/// Returns the managers with and without a volume, if too few have one for any election.
+fn lost_volumes(spec: &Spec, inventory: &Inventory) -> Option<LostVolumes> {
+    let group = spec.manager_group().filter(|_| inventory.complete)?;
+    let (survivors, lost): (Vec<_>, Vec<_>) =
+        group.members.iter().cloned().partition(|member| inventory.volume_of(member).is_some());
+    (survivors.len() < kit_planner::majority(group.count) as usize).then_some(LostVolumes { lost, survivors })
+}
+
+impl LostVolumes {
+    fn error(&self, spec: &Spec) -> OperatorError {
+        let lost = Vec::from_iter(self.lost.iter().map(Address::as_str)).join(", ");
+        let why = format!("the managers can never elect a leader, because the volumes of {lost} are gone");
+        let help = match &self.survivors[..] {
+            _ if is_simulated(&spec.provider.kind) => {
+                "a simulated Swarm cannot start again without a majority".to_owned()
+            }
+            [member] => format!(
+                "`kitc recover --force-new-cluster {member}` starts the Swarm again from the state of that manager; its last changes \
+                 may be missing. Then `kitc resume --replace-volume MEMBER` gives each of the others an empty volume"
+            ),
+            _ => "stop Docker on all but one manager, and run `docker swarm init --force-new-cluster` on that one"
+                .to_owned(),
+        };
+        OperatorError::new(codes::MANAGERS_LOST, why).with_help(help)
     }
 }
 

@@ -185,7 +185,15 @@ impl<'s> Planner<'s> {
         let planned = self.steps.iter().filter(|step| demotes(&step.action)).map(|step| &step.address);
         let nodes = self.input.swarm.nodes.iter();
         let pending = nodes.filter(|node| node.manager.is_some() && node.role == NodeRole::Worker);
-        planned.chain(pending.filter_map(|node| node.address.as_ref())).find(|address| **address != it.address)
+        // The demotion of a promoted worker may be on its way. It waits for operations of managers, so only new ones wait for it.
+        let operations = &self.next_state.state().operations;
+        let is_promoted =
+            |address: &&Address| !self.is_manager(address) && self.input.observed.member(address).may_vote();
+        let promoted = operations.keys().filter(|_| !operations.contains_key(&it.address)).filter(is_promoted);
+        planned
+            .chain(pending.filter_map(|node| node.address.as_ref()))
+            .chain(promoted)
+            .find(|address| **address != it.address)
     }
 
     /// Another manager that the revision removes before it has joined. It may get a vote at any time until its machine has stopped.
@@ -241,15 +249,15 @@ impl<'s> Planner<'s> {
     }
 
     /// Position of an open operation among those of the managers: a recorded termination comes first, then members that are down or have
-    /// no vote, then the oldest operation. A failed operation restarts with a new generation, but its member is still down and keeps its position.
-    pub(super) fn priority(&self, address: &Address) -> Option<(bool, bool, Generation)> {
+    /// no vote, then removals, whose demotion may be on its way, then the oldest operation. A failed operation restarts with a new generation, but its member is still down and keeps its position.
+    pub(super) fn priority(&self, address: &Address) -> Option<(bool, bool, bool, Generation)> {
         let operation = self.next_state.state().operations.get(address)?;
         let has_vote = |node: &&Node| node.manager.is_some() && node.role == NodeRole::Manager;
         let is_down = (operation.stops_machine() && !self.is_waiting(address, operation))
             || !self.input.observed.member(address).nodes.iter().any(has_vote);
         let mut live = self.input.observed.member(address).live();
         let terminates = live.any(|machine| operation.pending_termination.contains(&machine.id));
-        Some((!terminates, !is_down, operation.generation))
+        Some((!terminates, !is_down, operation.kind != OperationKind::Remove, operation.generation))
     }
 
     /// Another manager that has a machine but no node and no operation: it lost its entry and has not rejoined.
@@ -318,8 +326,12 @@ impl<'s> Planner<'s> {
         }
         let is_expected = |address: &Address| {
             let failures = input.state.failures.get(address).map_or(0, |failures| failures.count);
-            let intent = input.state.intent(address).map(|intent| intent.kind);
-            failures >= input.policy.max_failures || intent.is_some_and(|kind| kind != OperationKind::Repair)
+            failures >= input.policy.max_failures
+                || match input.state.intent(address).map(|intent| intent.kind) {
+                    None | Some(OperationKind::Repair) => false,
+                    Some(OperationKind::Create) => input.observed.member(address).nodes.is_empty(),
+                    Some(OperationKind::Update | OperationKind::Remove) => true,
+                }
         };
         let is_lost = |address: &Address| {
             let observed = input.observed.member(address);

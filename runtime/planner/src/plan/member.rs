@@ -154,10 +154,12 @@ impl<'s> Planner<'s> {
             }
             return self.start_creation(it, dead);
         };
-        if let Some(dead) = dead
-            && dead.ownership.generation >= operation.generation
-            && !operation.pending_termination.contains(&dead.id)
-        {
+        if let Some(dead) = dead.filter(|dead| dead.ownership.generation >= operation.generation) {
+            if operation.pending_termination.contains(&dead.id) {
+                // Kit terminated the machine of this operation, as after a removal that was taken back. Its token is used.
+                let wanted = self.wanted_revision(it, operation, Some(dead));
+                return self.next_state.start(address, operation.kind, wanted, 0, input.policy);
+            }
             return self.restart_creation(it, operation, &dead.id);
         }
         let wanted = self.wanted_revision(it, operation, dead);
@@ -254,6 +256,10 @@ impl<'s> Planner<'s> {
             return Err(Condition::CannotReproduce);
         }
         if let Some(gone) = input.reconcile_state.retries.created_machine(address, &request.token) {
+            if it.observed.machine(gone).is_none() {
+                // A listing may lack a new machine that an earlier one showed.
+                input.check_absence(input.reconcile_state.absence(address))?;
+            }
             return self.restart_creation(it, operation, gone);
         }
         if input.reconcile_state.retries.is_lost(address, &request.token, input.inventory.at) {

@@ -105,7 +105,7 @@ impl<'s> Planner<'s> {
         input.observed.removed.iter().copied().filter(exists).map(context).collect()
     }
 
-    /// Returns a worker that its group's last good revision does not have, and that is not ready yet.
+    /// Returns a new worker that is not ready yet.
     fn unready_successor(&self) -> Option<Address> {
         let input = self.input;
         let groups = input.spec.groups.values().filter(|group| group.role != Role::Manager);
@@ -113,7 +113,13 @@ impl<'s> Planner<'s> {
         let mut groups = groups.filter(|group| !group.members.is_empty() || self.surplus(group).is_none());
         groups.find_map(|group| {
             let former = self.last_good(&group.name);
-            let is_new = |address: &Address| former.is_none_or(|former| former.content_of(address).is_none());
+            let is_new = |address: &Address| {
+                // After a rollback, the last good revision also has workers that were removed since.
+                let observed = input.observed.member(address);
+                former.is_none_or(|former| former.content_of(address).is_none())
+                    || input.state.intent(address).is_some_and(|intent| intent.kind == OperationKind::Create)
+                    || (group.role == Role::Worker && observed.nodes.is_empty())
+            };
             let is_ready = |address: &Address| {
                 input.observed.is_healthy(address) && self.next_state.state().intent(address).is_none()
             };
@@ -126,7 +132,9 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let Some(ip) = input.spec.members.get(address).and_then(|member| member.ip) else { return false };
         let holders = input.inventory.machines.iter().filter(|it| it.ip == Some(ip) && !it.state.is_terminal());
-        let mut groups = holders.filter_map(|machine| input.spec.group_of(&machine.ownership.address));
+        let staying =
+            holders.map(|machine| &machine.ownership.address).filter(|it| input.spec.content_of(it).is_some());
+        let mut groups = staying.filter_map(|holder| input.spec.group_of(holder));
         groups.any(|group| group.members.is_empty() && self.surplus(group).is_some())
     }
 
@@ -205,12 +213,18 @@ impl<'s> Planner<'s> {
         if operation.pending_termination.contains(&machine.id) {
             return Ok(());
         }
-        if operation.generation == machine.ownership.generation {
+        let waited_ms = if operation.generation == machine.ownership.generation {
             self.next_state.start(address, OperationKind::Remove, &input.spec.revision, 0, input.policy)?;
-        } else if input.timer(input.policy.stable_ms, input.reconcile_state.operation_for(address, input.now)) == 0 {
-            return Ok(());
+            0
+        } else {
+            input.reconcile_state.operation_for(address, input.now)
+        };
+        match input.timer(input.policy.stable_ms, waited_ms) {
+            0 => Ok(()),
+            left_ms => {
+                Err(Condition::Backoff { why: "its removal waits for a join that may have begun".to_owned(), left_ms })
+            }
         }
-        Err(Condition::Joining { machine: machine.id.clone() })
     }
 
     /// Starts a member that has to leave its service, and attaches its volume, while no other member can remove it. The members that stay

@@ -163,6 +163,10 @@ impl<'s> Planner<'s> {
             return self.next_state.set_service(&group.name, members);
         };
         let mut members = members.clone();
+        if members.iter().all(|(id, member)| self.has_never_started(group, id, member)) {
+            // No machine has the first list of members yet, and later none could change it without the removed ones.
+            members.retain(|id, member| stays(group, id, member));
+        }
         for (by, report) in &input.swarm.services {
             let Some((removed, since)) = &report.removed else { continue };
             if by.group() == group.name && removed.group() == group.name && removed != by {
@@ -182,6 +186,18 @@ impl<'s> Planner<'s> {
             }
         }
         self.next_state.set_service(&group.name, members);
+    }
+
+    /// True if no machine was ever requested for a first member of a service.
+    fn has_never_started(&self, group: &GroupSpec, id: &str, member: &ServiceMember) -> bool {
+        let input = self.input;
+        if member.stage != ServiceStage::First || !input.inventory.complete {
+            return false;
+        }
+        let address = Address::new(format!("{}.{id}", group.name));
+        input.observed.member(&address).machines.is_empty()
+            && !input.state.failures.contains_key(&address)
+            && input.state.operations.get(&address).is_none_or(|operation| operation.request_hash.is_none())
     }
 
     /// Records which member removes which one next. Its machine gets the order once it is committed.

@@ -171,6 +171,9 @@ impl Reconciler {
             Some(Err(failed)) => return Err(Condition::ListingFailed { why: failed.clone() }),
             None => return Err(no_quorum()),
         };
+        // A removed manager that is demoted sees no leader even if there is one, and no later cluster state.
+        let has_left =
+            matches!(seen.leadership, Leadership::Unknown(_)) && !spec.members.contains_key(&self.identity.member);
         let spec = self.specs.with_removed_voters(&state, &inventory, self.last.swarm.as_deref()).unwrap_or(spec);
         let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
         self.quorum_loss.note_absent(managers, &inventory);
@@ -178,7 +181,7 @@ impl Reconciler {
         let turn = [true, false]
             .into_iter()
             .find_map(|leavers_vote| self.recovery_turn(&state, &spec, &inventory, leavers_vote));
-        let Some(Shortage { mut turn, is_uncertain, obstacle }) = turn else {
+        let Some(Shortage { mut turn, is_uncertain, obstacle }) = turn.filter(|_| !has_left) else {
             self.quorum_loss.short_ms = None;
             if state.paused.is_none() {
                 self.start_engine(now, out);
@@ -240,7 +243,7 @@ impl Reconciler {
         let swarm = SwarmView::default();
         let observed = ObservedState::new(&spec, &inventory, &swarm);
         for address in managers {
-            if self.has_left(&state, address) || inventory.has_unreachable_host(address) {
+            if self.has_left(&state, &inventory, address) || inventory.has_unreachable_host(address) {
                 continue;
             }
             match self.recovery_step(&state, &spec, &observed, &inventory, address, now) {
@@ -353,8 +356,8 @@ impl Reconciler {
     }
 
     /// True if the revision removes a manager, and it has no vote any more.
-    fn has_left(&self, state: &ClusterState, address: &Address) -> bool {
-        self.specs.has_left(state, self.last.swarm.as_deref(), address)
+    fn has_left(&self, state: &ClusterState, inventory: &Inventory, address: &Address) -> bool {
+        self.specs.has_left(state, inventory, self.last.swarm.as_deref(), address)
     }
 
     /// Returns this controller's turn if fewer managers run than a majority of the voters. Voters are the members with a formed volume,
@@ -383,7 +386,10 @@ impl Reconciler {
             // A manager that the revision removes is also demoted under an earlier operation of another kind.
             let is_removed = self.specs.get(&state.revision).is_some_and(|spec| !spec.members.contains_key(address));
             let leaves = state.operations.get(address).is_some_and(|it| is_removed || it.kind == OperationKind::Remove);
-            (is_formed || address == me) && !rejoins && !self.has_left(state, address) && (leavers_vote || !leaves)
+            (is_formed || address == me)
+                && !rejoins
+                && !self.has_left(state, inventory, address)
+                && (leavers_vote || !leaves)
         };
         let (voters, others): (Vec<_>, Vec<_>) = group.members.iter().partition(|address| votes(address));
         let running: Vec<_> = voters.iter().filter(|address| may_run(address)).collect();

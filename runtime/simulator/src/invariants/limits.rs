@@ -95,7 +95,7 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
     let Some(spec) = input.history.specs.get(&new.revision) else { return Ok(()) };
     let down_since = &input.history.worker_down_since;
     for group in spec.groups.values().filter(|group| group.role != Role::Manager) {
-        let of_group = |address: &&Address| address.group() == group.name;
+        let of_group = |address: &&Address| address.group() == group.name && spec.content_of(address).is_some();
         let updates = new.operations.iter().filter(|(_, operation)| operation.kind == OperationKind::Update);
         let updated: BTreeSet<&Address> = updates.map(|(address, _)| address).filter(of_group).collect();
         let is_old = |address: &Address| old.is_some_and(|old| old.operations.contains_key(address));
@@ -110,7 +110,7 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
         let down = down_since.iter().filter(|(_, since)| input.at_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
         let down = down.map(|(address, _)| address).filter(of_group);
         // An outdated worker is available.
-        let down = down.filter(|it| !is_ready(it) && it.slot().is_none_or(|slot| slot <= group.count));
+        let down = down.filter(|it| !is_ready(it));
         let unavailable = updated.iter().copied().chain(down).collect::<BTreeSet<_>>().len();
         let allowed = group.max_unavailable.of(group.count) as usize;
         if unavailable > allowed {
@@ -123,7 +123,7 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
     Ok(())
 }
 
-/// Checks that the ready workers of a removed group stay while a new group has no machine yet.
+/// Checks that the ready workers of a removed group stay while a slot of another one has no node yet.
 fn check_successors(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
     let Some(spec) = input.history.specs.get(&new.revision) else { return Ok(()) };
     let starts = |address: &Address| old.is_some_and(|old| !old.operations.contains_key(address));
@@ -131,11 +131,16 @@ fn check_successors(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cl
     if removed.peek().is_none() {
         return Ok(());
     }
-    let was_created = |group: &&GroupSpec| group.addresses().any(|slot| input.history.created.contains(&slot));
-    let counted = spec.groups.values().filter(|group| group.members.is_empty() && group.count > 0);
-    let Some(successor) = counted.into_iter().find(|group| !was_created(group)) else { return Ok(()) };
     let write = new.holder.as_ref().and_then(|holder| input.history.write(&holder.member, new.epoch));
     let Some(swarm) = write.and_then(|write| write.view.swarm.as_ref()) else { return Ok(()) };
+    // The slots of a group that shrinks wait for its removals.
+    let shrinks = |group: &GroupSpec| {
+        let mut listed = write.iter().flat_map(|write| &write.view.inventory).flat_map(|it| &it.machines);
+        listed.any(|it| it.ownership.address.group() == group.name && spec.content_of(&it.ownership.address).is_none())
+    };
+    let counted = spec.groups.values().filter(|group| group.role == Role::Worker && group.members.is_empty());
+    let mut slots = counted.filter(|group| !shrinks(group)).flat_map(GroupSpec::addresses);
+    let Some(successor) = slots.find(|slot| swarm.nodes_of(slot).next().is_none()) else { return Ok(()) };
     let pinned_ips = spec.pinned_ips();
     let serves = |address: &&Address| {
         let is_needed = |node: &Node| node.manager.is_some() || node.ip.is_some_and(|ip| pinned_ips.contains(&ip));
@@ -144,7 +149,7 @@ fn check_successors(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cl
             && swarm.nodes_of(address).any(|node| node.state == NodeState::Ready && !is_needed(node))
     };
     match removed.find(serves) {
-        Some(address) => Err(format!("{address} is removed before {} has a machine", successor.name)),
+        Some(address) => Err(format!("{address} is removed before {successor} has a node")),
         None => Ok(()),
     }
 }

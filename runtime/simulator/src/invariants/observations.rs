@@ -100,6 +100,8 @@ pub(super) fn second_machine(input: &CheckInput<'_>) -> Result<(), String> {
         Some(MachineState::Unknown) => Ok(()),
         // The new machine of a quorum recovery may not be listed yet. Its IP address prevents a second one.
         None if !input.history.generations.values().any(|token| *token == machine.ownership.token) => Ok(()),
+        // The same holds for a late request of a leader, if a recovery sends this one.
+        None if !matches!(sent.call.authority, Authority::Lease(_)) => Ok(()),
         _ => Err(format!(
             "a machine is created for {}, which has {} ({:?})",
             sent.call.address, machine.id, machine.state
@@ -125,9 +127,9 @@ pub(super) fn i17(input: &CheckInput<'_>) -> Result<(), String> {
     if input.history.has_hosts && is_removed && view_of(input, sent).inventory.as_deref().is_some_and(is_silent) {
         return Ok(());
     }
-    // Without a volume, the state of a node is only on its own machine.
+    // Without a volume, the state of a node is only on its own machine, until that loses it.
     let has_state = |machine: &&SimMachine| {
-        machine.ownership.generation == found.generation || input.cloud.volumes_at(&found.address).next().is_some()
+        found.machine.as_ref() == Some(&machine.id) || input.cloud.volumes_at(&found.address).next().is_some()
     };
     let mut live = input.cloud.live_machines_at(&found.address).filter(has_state);
     match live.find(|machine| input.cloud.node_on(&machine.id).is_none_or(|own| own.id == *node)) {

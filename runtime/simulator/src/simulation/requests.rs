@@ -371,8 +371,10 @@ impl Simulation {
         if lost.is_some() {
             // The fault that delayed it, or lost its answer, takes effect only now.
             self.watch.note_disturbance(at_ms);
+        } else {
+            // Only a request with an answer need not be repeated.
+            self.note_repeat(&sent.call, &outcome);
         }
-        self.note_repeat(&sent.call, &outcome);
         if let (Action::SetRole { .. }, Outcome::Refused(_)) = (&sent.call.action, &outcome) {
             let is_void = |disruption: &Disruption| disruption.what == "demoted" && !disruption.was_down;
             self.history

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Address, Inventory, MachineState, Role};
+use kit_model::{Address, Condition, Inventory, MachineState, Role};
 use kit_planner::{ControllerRole, DriftKind, Next, Outlook, Promise, Status, drift, outlook};
 
 use super::Simulation;
@@ -119,8 +119,13 @@ impl Simulation {
         // A recovery that has started may have to wait for a machine that is shutting down.
         let is_recovering = reports.iter().any(|report| report.status.role == ControllerRole::Recovering);
         let lacks_managers = self.history.no_answers.is_some_and(|(_, until_ms)| until_ms.is_none());
+        // A fault that damaged a disk shows only when the machine has booted.
+        let has_lost_state = |address: &Address| {
+            let mut conditions = reports.iter().flat_map(|report| &report.status.blocked);
+            conditions.any(|it| it.address.as_ref() == Some(address) && matches!(it.reason, Condition::NewNode { .. }))
+        };
         promises.retain(|open| match &open.promise.address {
-            Some(address) => !self.is_ready(address),
+            Some(address) => !self.is_ready(address) && !has_lost_state(address),
             None => lacks_managers && !is_recovering && !self.has_running_majority(),
         });
         let late = promises.iter().find(|open| self.at_ms > open.planned_ms + open.promise.within_ms + TOLERANCE_MS);

@@ -388,7 +388,7 @@ impl Simulation {
         }
         let is_ready = |node: SimNode| {
             node.healthy
-                && node.availability == Availability::Active
+                && node.availability == if group.tasks { Availability::Active } else { Availability::Drain }
                 && node.generation == machine.ownership.generation
                 && (group.role != Role::Manager || node.votes)
         };
@@ -441,6 +441,9 @@ impl Simulation {
         let slots = wanted.groups.values().filter(|group| group.members.is_empty()).flat_map(|group| group.addresses());
         if let Some(address) = wanted.members.keys().cloned().chain(slots).find(|address| !self.is_healthy(address)) {
             return Some(format!("{address} is not healthy"));
+        }
+        if self.cloud.has_pending_role_change() {
+            return Some("a promotion or demotion has not taken effect".to_owned());
         }
         let count = |is_node: bool| {
             let groups =

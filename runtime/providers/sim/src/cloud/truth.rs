@@ -4,8 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Availability, BootDocument, BootId, ClusterState, ClusterUid, Generation, MachineId, NodeId, NodeState,
-    VolumeId,
+    Address, Availability, BootDocument, BootId, ClusterState, ClusterUid, Generation, MachineId, NodeId, NodeRole,
+    NodeState, VolumeId,
 };
 
 use super::SimCloud;
@@ -189,6 +189,14 @@ impl SimCloud {
     pub fn voters(&self) -> Vec<SimNode> {
         let voters = self.swarm.iter().flat_map(|swarm| &swarm.voters);
         voters.filter_map(|key| self.sim_node(*key)).collect()
+    }
+
+    /// True if a node was promoted or demoted, and its vote has not followed yet.
+    #[must_use]
+    pub fn has_pending_role_change(&self) -> bool {
+        self.swarm.as_ref().is_some_and(|swarm| {
+            swarm.entries.iter().any(|(key, entry)| (entry.role == NodeRole::Manager) != swarm.voters.contains(key))
+        })
     }
 
     /// Returns the number of voters that must agree.

@@ -103,6 +103,9 @@ impl SimCloud {
         if former != Some(key) {
             // Engine labels belong to the machine, not to the node.
             entry.false_claim = None;
+            // The Swarm stores the new labels, so a late change of the former version fails.
+            swarm.next_version += 1;
+            entry.version = swarm.next_version;
         }
         if let Some(former) = former.filter(|former| *former != key)
             && let Some(former) = self.machines.get_mut(&former)
