@@ -382,15 +382,15 @@ pub fn outage(
     if pending.is_empty() || state.destroying || state.paused.is_some() || !is_approved {
         return None;
     }
-    let mut machines = inventory.machines_of(address);
-    let Some(machine) = machines.find(|machine| pending.contains(&machine.id) && !machine.state.is_terminal()) else {
-        return Some(recover_after(spec, uid, inventory, absent, pending.last(), retries, now));
-    };
     // Managers may have joined since the approval. Until they are removed, this is not the only one.
     let is_other_manager = |other: &Address| other != address && other.group() == address.group();
     if inventory.machines.iter().any(|it| is_other_manager(&it.ownership.address) && !it.state.is_terminal()) {
         return None;
     }
+    let mut machines = inventory.machines_of(address);
+    let Some(machine) = machines.find(|machine| pending.contains(&machine.id) && !machine.state.is_terminal()) else {
+        return Some(recover_after(spec, uid, inventory, absent, pending.last(), retries, now));
+    };
     let mut plan = Plan::default();
     let next = match machine.state {
         MachineState::ShuttingDown | MachineState::Unknown => repair::check_running(machine).map(|()| None),

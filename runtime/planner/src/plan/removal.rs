@@ -185,6 +185,14 @@ impl<'s> Planner<'s> {
             self.check_cannot_vote(it)?;
             return self.terminate_removed(it, &live);
         }
+        if let Some(operation) =
+            input.state.operations.get(address).filter(|operation| operation.request_hash.is_some())
+            && it.observed.machines.iter().all(|machine| machine.ownership.generation < operation.generation)
+            && let left_ms @ 1.. = self.confirmation_wait_ms(it)
+        {
+            // A machine that no listing shows yet could return as the node.
+            return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
+        }
         if it.observed.dead().is_none() {
             input.check_absence(input.reconcile_state.absence(address))?;
         }

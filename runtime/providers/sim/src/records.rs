@@ -84,7 +84,7 @@ pub struct SimMachine {
     #[serde(default)]
     pub(crate) type_name: Option<String>,
     /// Creation time.
-    pub(crate) made_ms: u64,
+    pub made_ms: u64,
     /// Boot document.
     pub(crate) boot: Arc<BootDocument>,
     /// Number of boots.

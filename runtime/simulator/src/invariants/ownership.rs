@@ -58,7 +58,11 @@ pub(super) fn i5(input: &CheckInput<'_>) -> Result<(), String> {
             let state = input.history.epochs.get(&epoch).map(|committed| &committed.state);
             let Some(spec) = state.and_then(|state| input.history.specs.get(&state.revision)) else { return Ok(()) };
             let mut live = input.cloud.live_machines_at(&request.address);
-            let Some(machine) = live.find(|machine| machine.ownership.token == request.token) else { return Ok(()) };
+            // A request of a later revision may have created it with the same token.
+            let is_created = |machine: &&kit_sim::SimMachine| {
+                machine.ownership.token == request.token && machine.made_ms == input.at_ms
+            };
+            let Some(machine) = live.find(is_created) else { return Ok(()) };
             let owner = spec.members.values().find(|member| member.ip.is_some() && member.ip == machine.ip);
             match owner.filter(|owner| owner.address != request.address) {
                 Some(owner) => {

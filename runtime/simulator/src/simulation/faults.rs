@@ -254,7 +254,10 @@ impl Simulation {
         let managers = self.cluster.managers();
         let mut lost: BTreeSet<&Address> = managers.iter().filter(|member| !self.is_healthy(member)).collect();
         lost.extend(self.faults.iter().filter_map(|fault| self.lost_manager(fault)));
-        self.cloud.leader().is_some() && lost.len() <= managers.len().saturating_sub(1) / 2
+        // With fewer managers, a single one may be too many.
+        let resizes = self.faults.iter().any(|fault| fault.kind == FaultKind::Resize);
+        let tolerated = if resizes { 0 } else { managers.len().saturating_sub(1) / 2 };
+        self.cloud.leader().is_some() && lost.len() <= tolerated
     }
 
     fn ip_of(&self, member: &Address) -> Option<IpAddr> {

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use kit_model::{
     Action, Address, Authority, Call, CallId, ClusterState, CommitResult, Effect, EffectId, Event, Inventory,
-    Leadership, Now, Observation, Outcome, StateVersion, StoreError,
+    Leadership, Now, Observation, Outcome, Spec, StateVersion, StoreError,
 };
 use kit_planner::service_reports;
 use kit_sim::{CloudFault, Sender};
@@ -185,7 +185,7 @@ impl Simulation {
             && let Some(running) = &mut controller.running
         {
             match &event {
-                Event::Observed(_, seen) => note_view(running, seen, &self.cluster),
+                Event::Observed(_, seen) => note_view(running, seen, &self.cluster, &self.operator.wanted),
                 Event::Committed(..)
                     if controller.take_fault(|fault| *fault == PendingFault::CrashOnCommit).is_some() =>
                 {
@@ -371,8 +371,11 @@ impl Simulation {
         if lost.is_some() {
             // The fault that delayed it, or lost its answer, takes effect only now.
             self.watch.note_disturbance(at_ms);
-        } else {
-            // Only a request with an answer need not be repeated.
+        }
+        let is_waiting = |member| self.controllers.get(member).is_some_and(|controller| controller.process == process);
+        let has_sender = if let Sender::Member(member) = &from { is_waiting(member) } else { true };
+        if lost.is_none() && has_sender && at_ms < sent.at_ms + self.policy.call_timeout_ms {
+            // Only a request whose answer arrives need not be repeated.
             self.note_repeat(&sent.call, &outcome);
         }
         if let (Action::SetRole { .. }, Outcome::Refused(_)) = (&sent.call.action, &outcome) {
@@ -406,13 +409,15 @@ impl Simulation {
 }
 
 /// Records what a controller observed.
-fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedCluster) {
+fn note_view(running: &mut Running, seen: &Observation, cluster: &SimulatedCluster, wanted: &Spec) {
     let view = &mut running.listings;
     match &seen.inventory {
         Some(Ok(inventory)) => {
             view.inventory = Some(Arc::clone(inventory));
             view.listing_failed = false;
-            for member in cluster.watched() {
+            // An operator's commit may add members.
+            let added = wanted.members.keys().filter(|member| !cluster.spec().members.contains_key(*member));
+            for member in cluster.watched().iter().chain(added) {
                 let mut machines = inventory.machines_of(member).peekable();
                 if machines.peek().is_some() {
                     view.absent_since.remove(member);

@@ -26,6 +26,9 @@ const MAX_DRIFT_PPM: i64 = 10_000;
 /// Maximum error of a wall clock, in milliseconds.
 const MAX_SKEW_MS: i64 = 2_000;
 
+/// Interval in milliseconds at which controllers without a leader list the machines.
+const RECOVERY_LISTS_EVERY_MS: u64 = 5_000;
+
 /// Number of machines from which workers are checked only at intervals, and the interval in milliseconds.
 const MANY_MACHINES: usize = 100;
 const MANY_EVERY_MS: u64 = 20_000;
@@ -211,10 +214,14 @@ impl Simulation {
             let voting = voters.iter().filter(|voter| voter.machine.as_ref().is_some_and(runs)).count();
             let healthy = voters.iter().filter(|voter| voter.healthy).count();
             let has_quorum = present > managers.len().max(voters.len()) / 2 && voting > voters.len() / 2;
-            // A recovery cannot know the vote of a manager whose volume is not tagged yet. It is right if the Swarm really has no quorum.
+            // A recovery cannot know the vote of a manager whose volume is not tagged yet, or that is being removed. It is right if
+            // the Swarm really has no quorum.
+            let spec = history.spec();
+            let is_removed = |voter: &SimNode| spec.is_some_and(|spec| spec.content_of(&voter.address).is_none());
             let is_untagged = |voter: &SimNode| cloud.volumes_at(&voter.address).any(|volume| !volume.formed);
-            let has_quorum = has_quorum && (healthy > voters.len() / 2 || !voters.iter().any(is_untagged));
-            let unnoticed_ms = self.policy.standby_every_ms;
+            let has_quorum = has_quorum
+                && (healthy > voters.len() / 2 || !voters.iter().any(|voter| is_untagged(voter) || is_removed(voter)));
+            let unnoticed_ms = self.policy.standby_every_ms + RECOVERY_LISTS_EVERY_MS;
             note_span(&mut history.no_quorum, !has_quorum, at_ms, unnoticed_ms);
             note_span(&mut history.no_answers, healthy <= voters.len() / 2, at_ms, unnoticed_ms);
         }
