@@ -479,10 +479,7 @@ impl Executor {
             .await
             .unwrap_or_else(|_| Leadership::Unknown(timeout_message("Docker", time_limit)));
         // Without a leader, the Swarm answers no request, and waiting for it would delay the next observation.
-        let leaderless = match &leadership {
-            Leadership::NoLeader(why) | Leadership::Unknown(why) => Some(why.clone()),
-            Leadership::Leader | Leadership::Follower(_) => None,
-        };
+        let leaderless = leadership.why_no_leader().map(str::to_owned);
         let read = match &leaderless {
             Some(why) => Err(StoreError::Unavailable(why.clone())),
             None => timeout(time_limit, self.context.store.cluster_state())

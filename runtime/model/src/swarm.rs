@@ -19,8 +19,22 @@ pub enum Leadership {
     Follower(Option<Address>),
     /// It does not know a leader, for this reason.
     NoLeader(String),
-    /// It does not answer or is not a manager, for this reason.
+    /// It is a worker, or in no Swarm.
+    NotManager,
+    /// It does not answer, or its node does not work, for this reason.
     Unknown(String),
+}
+
+impl Leadership {
+    /// Returns why the Docker Engine knows no leader, or `None` if it knows one.
+    #[must_use]
+    pub fn why_no_leader(&self) -> Option<&str> {
+        match self {
+            Self::Leader | Self::Follower(_) => None,
+            Self::NotManager => Some("Docker is not a Swarm manager"),
+            Self::NoLeader(why) | Self::Unknown(why) => Some(why),
+        }
+    }
 }
 
 /// Nodes of the Swarm.

@@ -169,8 +169,8 @@ impl<'a> ObservedMember<'a> {
     /// True if the Swarm reports all nodes as down, or as unreachable voters.
     pub(crate) fn has_only_down_nodes(&self) -> bool {
         self.nodes.iter().all(|node| {
-            node.state != NodeState::Ready && !node.is_unknown()
-                || node.manager.is_some_and(|status| status.reachability == Reachability::Unreachable)
+            let is_unreachable = node.manager.is_some_and(|status| status.reachability == Reachability::Unreachable);
+            !node.is_unknown() && (node.state != NodeState::Ready || is_unreachable)
         })
     }
 

@@ -120,6 +120,9 @@ pub(crate) struct Absence {
 /// itself as leader for 11 to 20 s, so none is elected again sooner.
 const UNSEEN_ELECTION_MS: u64 = 20_000;
 
+/// Time from a request to reboot a machine until the Swarm shows it. Until then, a ready node proves nothing.
+const UNSEEN_REBOOT_MS: u64 = 10_000;
+
 /// Input of one [`ReconcileState::observe`], and the timers before it.
 struct Observation<'a> {
     before: ReconcileState,
@@ -330,7 +333,11 @@ impl ReconcileState {
         // Each boot sets the labels. Until then, the Swarm may have reported the state of the former machine.
         let has_booted = !is_unlabelled && seen.before.unlabelled.contains(address);
         let since = seen.before.healthy.get(address).copied().filter(|_| !has_booted);
-        self.healthy.insert(address.clone(), since.unwrap_or(seen.now.boot_ms));
+        let rebooted_ms = match self.reboots.get(address) {
+            Some((Reboot::Done, confirmed_ms)) => confirmed_ms.saturating_add(UNSEEN_REBOOT_MS),
+            _ => 0,
+        };
+        self.healthy.insert(address.clone(), since.unwrap_or(seen.now.boot_ms).max(rebooted_ms));
         self.healthy_machines.insert(address.clone(), machine.id.clone());
     }
 

@@ -361,7 +361,9 @@ impl SimulatedCluster {
                 }
             }
         }
-        if let Some(ip) = edition.pinned
+        // No file with two members at one IP address compiles.
+        let is_free = |ip: &IpAddr| graph.groups.iter().flat_map(Group::members).all(|member| member.ip != Some(*ip));
+        if let Some(ip) = edition.pinned.filter(is_free)
             && let Some(counted) = graph.groups.iter().find(|group| matches!(group.population, Population::Count(_)))
             && let Some((name, id)) = ADDED_MEMBER.split_once('.')
         {

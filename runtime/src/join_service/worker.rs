@@ -141,7 +141,7 @@ impl JoinWorker {
         let not_here = match self.context.detector.observe().await {
             Leadership::Leader => None,
             Leadership::Follower(leader) => Some(leader.and_then(|leader| self.spec.members.get(&leader)?.ip)),
-            Leadership::NoLeader(_) | Leadership::Unknown(_) => Some(None),
+            Leadership::NoLeader(_) | Leadership::NotManager | Leadership::Unknown(_) => Some(None),
         };
         if let Some(leader) = not_here {
             for queued in waiting {

@@ -106,7 +106,7 @@ impl Operator {
             let leader = match context.detector.observe().await {
                 Leadership::Leader => Some(via.clone()),
                 Leadership::Follower(leader) => leader,
-                Leadership::NoLeader(why) | Leadership::Unknown(why) => return Err(why),
+                other => return Err(other.why_no_leader().unwrap_or_default().to_owned()),
             };
             let cluster_state = context.store.cluster_state().await.map_err(|error| match error {
                 StoreError::Unavailable(why) => why,

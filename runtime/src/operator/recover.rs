@@ -266,13 +266,12 @@ impl Operator {
                 },
                 _ => self.leadership_at(member).await,
             };
-            match leadership {
-                Leadership::Unknown(why) => {
-                    causes.push(format!("{member}: {}", host_problem(inventory, member).unwrap_or(why)));
-                    failing.push(member.as_str());
-                }
-                Leadership::NoLeader(why) => causes.push(format!("{member}: {why}")),
-                Leadership::Leader | Leadership::Follower(_) => {}
+            let Some(why) = leadership.why_no_leader() else { continue };
+            if matches!(leadership, Leadership::NoLeader(_)) {
+                causes.push(format!("{member}: {why}"));
+            } else {
+                causes.push(format!("{member}: {}", host_problem(inventory, member).as_deref().unwrap_or(why)));
+                failing.push(member.as_str());
             }
         }
         let first = failing.first().copied().or(managers.first().map(Address::as_str)).unwrap_or("MEMBER");

@@ -371,11 +371,9 @@ fn own_node(swarm: SwarmInfo) -> Result<String, Leadership> {
         LocalNodeState::ACTIVE if swarm.control_available == Some(true) => {
             swarm.node_id.filter(|id| !id.is_empty()).map_or_else(no_manager, Ok)
         }
-        LocalNodeState::ACTIVE | LocalNodeState::EMPTY => no_manager(),
-        state @ (LocalNodeState::INACTIVE
-        | LocalNodeState::PENDING
-        | LocalNodeState::ERROR
-        | LocalNodeState::LOCKED) => {
+        LocalNodeState::ACTIVE | LocalNodeState::INACTIVE => Err(Leadership::NotManager),
+        LocalNodeState::EMPTY => no_manager(),
+        state @ (LocalNodeState::PENDING | LocalNodeState::ERROR | LocalNodeState::LOCKED) => {
             Err(Leadership::Unknown(format!("Docker is not a Swarm manager: its Swarm state is {state}")))
         }
     }
@@ -596,8 +594,6 @@ mod tests {
     #[tokio::test]
     async fn worker_or_incomplete_answer_is_unknown() {
         for answers in [
-            vec![info(r#"{"LocalNodeState":"inactive","ControlAvailable":false}"#)],
-            vec![info(r#"{"NodeID":"one","LocalNodeState":"active","ControlAvailable":false}"#)],
             vec![info(r#"{"NodeID":"one","LocalNodeState":"locked","ControlAvailable":false,"Error":"locked"}"#)],
             vec![info("{}")],
             vec![reply("{}")],
@@ -610,6 +606,10 @@ mod tests {
             let seen = looked(answers).await;
             assert!(matches!(seen, Leadership::Unknown(_)), "{seen:?}");
         }
+        let worker = info(r#"{"NodeID":"one","LocalNodeState":"active","ControlAvailable":false}"#);
+        assert_eq!(looked(vec![worker]).await, Leadership::NotManager);
+        let alone = info(r#"{"LocalNodeState":"inactive","ControlAvailable":false}"#);
+        assert_eq!(looked(vec![alone]).await, Leadership::NotManager);
     }
 
     const NODES: &str = r#"[

@@ -46,7 +46,8 @@ impl<'s> Planner<'s> {
         }
         let down_ms = input.reconcile_state.unreachable_for(address, input.now);
         let grace_left_ms = input.timer(it.group.grace_ms, down_ms);
-        if grace_left_ms == 0 && !it.observed.has_only_down_nodes() {
+        let is_unknown = it.observed.nodes.iter().any(|node| node.is_unknown());
+        if grace_left_ms == 0 && !it.observed.has_only_down_nodes() && !is_unknown {
             return Err(stays("the Swarm does not report its node as down, so check its SSH server"));
         }
         if !has_power {

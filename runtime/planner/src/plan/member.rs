@@ -400,6 +400,10 @@ impl<'s> Planner<'s> {
             return self.add_step(address, action, "volume has the state of a manager");
         }
         let health = it.observed.assess(it.group.role, it.has_volume()).node;
+        if votes || health == NodeHealth::NotPromoted {
+            // A recovery takes a removed manager with this order for one without a vote.
+            self.use_rejoin_order(it, operation);
+        }
         match (health, node) {
             (NodeHealth::NotNeeded, _) => return self.finish_operation(it, operation, machine, None),
             _ if health.is_ready() => return self.finish_operation(it, operation, machine, node),
@@ -438,6 +442,11 @@ impl<'s> Planner<'s> {
                 if !self.is_outdated(it) {
                     let why = it.observed.service_on(machine).and_then(|service| service.failure.clone());
                     return Err(Condition::ServiceNotStarted { why: why.unwrap_or_default() });
+                }
+                // After a slow boot, the first reports come from a service that is still starting.
+                let down_ms = input.reconcile_state.down_for(address, input.now).unwrap_or(0);
+                if input.timer(input.policy.stable_ms, down_ms) > 0 {
+                    return Err(service_starts(it, machine));
                 }
                 self.next_state.start(address, operation.kind, &input.spec.revision, 0, input.policy)?;
                 self.mark_and_terminate(it, machine, "machine is outdated")

@@ -116,14 +116,11 @@ impl QuorumLoss {
 impl Reconciler {
     /// Starts or continues a quorum recovery if its conditions hold and it is this controller's turn.
     pub(super) fn consider_recovery(&mut self, seen: &Observation, now: Now, out: &mut Vec<Effect>) {
-        let why = match &seen.leadership {
-            Leadership::NoLeader(why) | Leadership::Unknown(why) => why,
-            Leadership::Leader | Leadership::Follower(_) => {
-                self.quorum_loss.note_leader(&self.policy, now);
-                self.end_recovery();
-                self.report_conditions(Vec::new(), now, out);
-                return;
-            }
+        let Some(why) = seen.leadership.why_no_leader() else {
+            self.quorum_loss.note_leader(&self.policy, now);
+            self.end_recovery();
+            self.report_conditions(Vec::new(), now, out);
+            return;
         };
         self.quorum_loss.no_leader_ms.get_or_insert(seen.begun.boot_ms);
         self.quorum_loss.leaderless_ms.get_or_insert(seen.begun.boot_ms);
@@ -172,8 +169,13 @@ impl Reconciler {
             None => return Err(no_quorum()),
         };
         // A removed manager that is demoted sees no leader even if there is one, and no later cluster state.
-        let has_left =
-            matches!(seen.leadership, Leadership::Unknown(_)) && !spec.members.contains_key(&self.identity.member);
+        let is_removed = !spec.members.contains_key(&self.identity.member);
+        let has_left = match seen.leadership {
+            // It may have been removed while it was cut off, and a host that does not answer may lead.
+            Leadership::NotManager => is_removed || spec.members.keys().any(|it| inventory.has_unreachable_host(it)),
+            Leadership::Unknown(_) => is_removed,
+            Leadership::Leader | Leadership::Follower(_) | Leadership::NoLeader(_) => false,
+        };
         let spec = self.specs.with_removed_voters(&state, &inventory, self.last.swarm.as_deref()).unwrap_or(spec);
         let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
         self.quorum_loss.note_absent(managers, &inventory);

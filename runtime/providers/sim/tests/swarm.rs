@@ -385,7 +385,7 @@ fn docker_does_not_start_without_its_disk() {
     cluster.inject(CloudFault::LoseVolume(member(number)));
     cluster.inject(CloudFault::StartDocker(member(number)));
     assert!(cluster.cloud.start_engine(&member(number), cluster.now).is_ok());
-    assert!(matches!(cluster.cloud.leadership(&member(number), cluster.now), Leadership::Unknown(_)));
+    assert!(cluster.cloud.leadership(&member(number), cluster.now).why_no_leader().is_some());
 }
 
 #[test]

@@ -94,6 +94,9 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
 fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
     let Some(spec) = input.history.specs.get(&new.revision) else { return Ok(()) };
     let down_since = &input.history.worker_down_since;
+    // The write of a leader that has lost its quorum may be committed minutes later.
+    let write = new.holder.as_ref().and_then(|holder| input.history.write(&holder.member, new.epoch));
+    let planned_ms = write.map_or(input.at_ms, |write| write.started_ms);
     for group in spec.groups.values().filter(|group| group.role != Role::Manager) {
         let of_group = |address: &&Address| address.group() == group.name && spec.content_of(address).is_some();
         let updates = new.operations.iter().filter(|(_, operation)| operation.kind == OperationKind::Update);
@@ -107,7 +110,7 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
             live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy))
                 || input.cloud.service_of(address).is_some()
         };
-        let down = down_since.iter().filter(|(_, since)| input.at_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
+        let down = down_since.iter().filter(|(_, since)| planned_ms.saturating_sub(**since) > MAX_UNNOTICED_MS);
         let down = down.map(|(address, _)| address).filter(of_group);
         // An outdated worker is available.
         let down = down.filter(|it| !is_ready(it));

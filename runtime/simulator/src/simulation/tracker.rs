@@ -214,10 +214,10 @@ impl Simulation {
             let voting = voters.iter().filter(|voter| voter.machine.as_ref().is_some_and(runs)).count();
             let healthy = voters.iter().filter(|voter| voter.healthy).count();
             let has_quorum = present > managers.len().max(voters.len()) / 2 && voting > voters.len() / 2;
-            // A recovery cannot know the vote of a manager whose volume is not tagged yet, or that is being removed. It is right if
-            // the Swarm really has no quorum.
-            let spec = history.spec();
-            let is_removed = |voter: &SimNode| spec.is_some_and(|spec| spec.content_of(&voter.address).is_none());
+            // A recovery cannot know the vote of a manager whose volume is not tagged yet, or that a revision removes: it may not know
+            // the rollback. It is right if the Swarm really has no quorum.
+            let is_removed =
+                |voter: &SimNode| history.specs.values().any(|spec| spec.content_of(&voter.address).is_none());
             let is_untagged = |voter: &SimNode| cloud.volumes_at(&voter.address).any(|volume| !volume.formed);
             let has_quorum = has_quorum
                 && (healthy > voters.len() / 2 || !voters.iter().any(|voter| is_untagged(voter) || is_removed(voter)));

@@ -20,7 +20,7 @@ impl SimCloud {
             RaftState::Follower | RaftState::StaleFollower => Leadership::Follower(last()),
             RaftState::NoLeader => Leadership::NoLeader("the Swarm does not have a leader".to_owned()),
             RaftState::Down => Leadership::Unknown(format!("Docker on {via} does not answer")),
-            RaftState::NotManager => Leadership::Unknown(format!("{via} is not a Swarm manager")),
+            RaftState::NotManager => Leadership::NotManager,
         }
     }
 
