@@ -73,7 +73,7 @@ pub(crate) struct Apply {
     #[arg(long, short)]
     yes: bool,
 
-    /// Allow the replacement of the only manager, which stops the Swarm for some minutes
+    /// Allow the replacement of the only manager, which stops the Swarm for some minutes, and drains that may end a service for good
     #[arg(long)]
     allow_outage: bool,
 
@@ -355,6 +355,9 @@ impl Apply {
             compiled.warn(console);
             self.show_hooks(&revision.spec, console)?;
             plan::refused(&planned)?;
+            if !self.allow_outage {
+                planned.check_services()?;
+            }
             let changes = !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
             if let Some(address) = &evicted {
                 let effect = "its node is removed at once, without a drain, and the workers' join token is rotated";
@@ -446,7 +449,10 @@ impl Apply {
                 if let Some(address) = &evicted {
                     operator.evict(&revision.spec, address, &*shown).await?;
                 }
-                if self.allow_outage {
+                if self.allow_outage && planned.may_end_services() {
+                    operator.allow_ending_services(&revision.spec).await?;
+                }
+                if self.allow_outage && revision.spec.manager_group().is_some_and(|group| group.count == 1) {
                     operator.carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
                 }
                 if self.no_follow {

@@ -39,6 +39,10 @@ pub(crate) struct Commit {
     #[arg(long, value_name = "REVISION")]
     pub(crate) base: Option<String>,
 
+    /// Allow drains that may end a service for good, such as one with a restart limit
+    #[arg(long)]
+    pub(crate) allow_outage: bool,
+
     /// Skip the confirmation prompt
     #[arg(long, short)]
     pub(crate) yes: bool,
@@ -60,6 +64,9 @@ impl Commit {
             self.same(wanted, &base)?;
         }
         plan::refused(&planned)?;
+        if !self.allow_outage {
+            planned.check_services()?;
+        }
         if base == revision.spec.revision {
             writeln!(console.out(), "revision {} is already committed", base.short())?;
             if self.yes {
@@ -72,6 +79,9 @@ impl Commit {
         self.cluster_args.store_key(graph)?;
         block_on(async { Ok(operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?) })?;
         let changed = block_on(async { Ok(operator.commit(&base, &revision, &ProgressLine::new()).await?) })?;
+        if planned.may_end_services() {
+            block_on(async { Ok(operator.allow_ending_services(&revision.spec).await?) })?;
+        }
         self.cluster_args.remember_file(&graph.cluster.name, self.input.file());
         writeln!(console.out(), "committed revision {} (was {})", changed.now.value.revision.short(), base.short())?;
         warn_if_on_hold(&operator, planned.paused.as_deref(), &self.cluster_args, console)?;

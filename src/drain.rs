@@ -10,6 +10,7 @@ use crate::cluster::{ClusterArgs, block_on, instead_of_file};
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::printable::printable_line;
 
 /// Move the tasks of a node to other nodes, and give it no new ones
 #[derive(Debug, Args)]
@@ -27,7 +28,7 @@ pub(crate) struct Drain {
     #[arg(long)]
     undo: bool,
 
-    /// Fail if the node still has tasks after this time
+    /// Fail if its tasks do not run elsewhere after this time
     #[arg(long, value_name = "DURATION", default_value = "5min", value_parser = crate::apply::duration)]
     timeout: Duration,
 
@@ -36,13 +37,16 @@ pub(crate) struct Drain {
 }
 
 impl Drain {
-    /// Sets the node's availability, and waits until its tasks have stopped.
+    /// Sets the node's availability, and waits until its tasks run elsewhere.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator()?;
         let address = Address::from(self.address.as_str());
         let wanted = if self.undo { Availability::Active } else { Availability::Drain };
-        block_on(async { Ok(operator.set_availability(&address, wanted, self.timeout).await?) })
+        let unplaced = block_on(async { Ok(operator.set_availability(&address, wanted, self.timeout).await?) })
             .map_err(|failure| instead_of_file(failure, Some(&self.address)))?;
+        for shortage in unplaced {
+            writeln!(console.err(), "warning: {}", printable_line(&shortage.to_string()))?;
+        }
         if self.undo {
             writeln!(console.out(), "{address} accepts tasks")?;
         } else {

@@ -12,6 +12,7 @@ mod commit;
 mod committed;
 mod compile;
 mod completions;
+mod compose;
 mod confirm;
 mod console;
 mod data_sources;

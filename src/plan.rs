@@ -176,6 +176,12 @@ pub(crate) fn write(plan: &DryRun, parameters: &[ParameterSource], console: &mut
     if let Some(quorum) = &plan.quorum {
         writeln!(out, "{quorum}")?;
     }
+    if let Some(services) = &plan.services {
+        writeln!(out, "{}", printable_line(&services.to_string()))?;
+    }
+    if plan.may_end_services() {
+        writeln!(out, "A change that may end a service needs --allow-outage [KIT7093]")?;
+    }
     Ok(())
 }
 

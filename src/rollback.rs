@@ -25,6 +25,10 @@ pub(crate) struct Rollback {
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
+    /// Allow drains that may end a service for good, such as one with a restart limit
+    #[arg(long)]
+    allow_outage: bool,
+
     /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
@@ -41,10 +45,16 @@ impl Rollback {
         let planned = block_on(async { Ok(operator.dry_run(&older).await?) })?;
         plan::write(&planned, &kept, console)?;
         plan::refused(&planned)?;
+        if !self.allow_outage {
+            planned.check_services()?;
+        }
         let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
         confirm::confirm(console, &format!("Go back to revision {}?", target.short()), self.yes)?;
         commit::update_permissions(&operator, &older.spec, console)?;
         let changed = block_on(async { Ok(operator.commit(&base, &older, &ProgressLine::new()).await?) })?;
+        if planned.may_end_services() {
+            block_on(async { Ok(operator.allow_ending_services(&older.spec).await?) })?;
+        }
         writeln!(
             console.out(),
             "committed revision {} again (was {})",

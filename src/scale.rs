@@ -34,6 +34,10 @@ pub(crate) struct Scale {
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
+    /// Allow drains that may end a service for good, such as one with a restart limit
+    #[arg(long)]
+    allow_outage: bool,
+
     /// Skip the confirmation prompt
     #[arg(long, short)]
     yes: bool,
@@ -47,7 +51,7 @@ fn group_and_count(text: &str) -> Result<(String, u32), &'static str> {
 impl Scale {
     /// Finds the parameter and commits its new value.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Self { wanted: (group, count), file, mut cluster_args, yes } = self;
+        let Self { wanted: (group, count), file, mut cluster_args, allow_outage, yes } = self;
         // The name in the file may be a parameter, whose value only the cluster knows.
         if file.is_none() || cluster_args.via().is_some() {
             cluster_args.select(cluster_args.name(None)?);
@@ -107,6 +111,7 @@ impl Scale {
         let input = unchanged()
             .or(input)
             .ok_or_else(|| cannot("no parameter changes only its count, one for one".to_owned()).with_help(help))?;
-        Commit { input, cluster_args, keep: RefreshArgs::default(), base: Some(now.graph.hash), yes }.run(console)
+        Commit { input, cluster_args, keep: RefreshArgs::default(), base: Some(now.graph.hash), allow_outage, yes }
+            .run(console)
     }
 }

@@ -12,7 +12,9 @@ use std::time::{Duration, Instant};
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
 use kit_graph::Graph;
 use kit_model::Policy;
-use kit_simulator::{FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, Target, parse_time, shape_of};
+use kit_simulator::{
+    FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, StackService, Target, parse_time, shape_of,
+};
 
 use crate::codes;
 use crate::compile::Input;
@@ -39,6 +41,14 @@ pub(crate) struct Simulate {
 
     #[command(flatten)]
     input_args: InputArgs,
+
+    /// Run the services of this Compose file, and print the longest outage of each
+    #[arg(long, value_name = "COMPOSE_FILE")]
+    stack: Option<PathBuf>,
+
+    /// Let the tasks of this service fail on updated machines, as after a bad image
+    #[arg(long, value_name = "SERVICE", requires = "stack")]
+    failing_service: Vec<String>,
 
     /// Random seed for latencies and --faults; 0 simulates the cloud as the file describes it
     #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "runs")]
@@ -76,6 +86,7 @@ const EXAMPLES: &str = "\
 Examples:
   kitc simulate cluster.kit --kill leader@60s                     lose the leader's machine
   kitc simulate cluster.kit --cut managers.m2@30s --update 60s    update during a network failure
+  kitc simulate cluster.kit --stack app.yml --update 10s          outages of services in an update
   kitc simulate cluster.kit --runs 10000                          10,000 random fault schedules
   kitc simulate cluster.kit --seed 42 --faults all                one of them, as a timeline
 
@@ -184,10 +195,24 @@ impl Simulate {
 
     /// Compiles the file, if there is one.
     fn source(&self, console: &mut Console) -> Result<Source, Failure> {
-        let Some(file) = &self.file else { return Ok(Source { graph: None, command: "kitc simulate".to_owned() }) };
-        let input = Input::new(file.clone(), self.input_args.clone());
-        let (graph, command) = input.offline_graph_with_command("simulate", console)?;
-        Ok(Source { graph: Some(graph), command })
+        let mut source = Source { graph: None, stack: Vec::new(), command: "kitc simulate".to_owned() };
+        if let Some(file) = &self.file {
+            let input = Input::new(file.clone(), self.input_args.clone());
+            let (graph, command) = input.offline_graph_with_command("simulate", console)?;
+            (source.graph, source.command) = (Some(graph), command);
+        }
+        if let Some(path) = &self.stack {
+            source.stack = crate::compose::read_stack(path)?;
+            source.command.push_str(&format!(" --stack {}", shell_word(&path.to_string_lossy())));
+        }
+        for name in &self.failing_service {
+            let Some(service) = source.stack.iter_mut().find(|service| service.name == *name) else {
+                return Err(Failure::wrong_usage(codes::NOT_SIMULATED, format!("the stack has no service {name}")));
+            };
+            service.fails_on_new_machines = true;
+            source.command.push_str(&format!(" --failing-service {}", shell_word(name)));
+        }
+        Ok(source)
     }
 
     /// Fails if the target of a fault does not exist: the cluster would seem to survive the fault.
@@ -315,6 +340,8 @@ impl Simulate {
 struct Source {
     /// Compiled file, or `None` for the built-in clusters.
     graph: Option<Graph>,
+    /// Services of each cluster.
+    stack: Vec<StackService>,
     /// Start of a command that simulates the same clusters.
     command: String,
 }
@@ -325,7 +352,8 @@ impl Source {
             Some(graph) => SimulatedCluster::new(graph.clone()).map(|cluster| vec![cluster]),
             None => SimulatedCluster::shapes(),
         };
-        clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))
+        let clusters = clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))?;
+        Ok(clusters.into_iter().map(|cluster| cluster.with_stack(&self.stack)).collect())
     }
 }
 

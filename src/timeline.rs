@@ -3,7 +3,7 @@
 use std::io::Write;
 
 use kit_model::Level;
-use kit_simulator::{Fault, Line, Run, SimulatedCluster, TimelineActor};
+use kit_simulator::{Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor};
 
 use crate::failure::Failure;
 
@@ -114,6 +114,18 @@ impl<'a> Page<'a> {
                 }
             }
         }
+        for outage in &run.outages {
+            let service = crate::printable::printable_line(&outage.service);
+            match outage {
+                ServiceOutage { first_tasks: 0, .. } => writeln!(out, "Service {service} never had a task.")?,
+                ServiceOutage { longest_ms: 0, fewest_tasks, first_tasks, .. } => {
+                    writeln!(out, "Service {service} stayed up, with at least {fewest_tasks} of {first_tasks} tasks.")?;
+                }
+                ServiceOutage { longest_ms, .. } => {
+                    writeln!(out, "Service {service} was down for {} at the longest.", span(*longest_ms))?;
+                }
+            }
+        }
         let census = &run.totals;
         match &run.violation {
             Some(violation) => {
@@ -188,6 +200,7 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
         "ended_ms": run.ended_ms,
         "faults_over_ms": run.faults_over_ms,
         "recoveries": recoveries,
+        "services": run.outages,
         "machines": run.totals.machines,
         "voters": run.totals.voters,
         "epoch": run.totals.epoch,

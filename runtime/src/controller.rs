@@ -265,10 +265,10 @@ impl RunningEffects {
         let executor = Arc::clone(executor);
         let died = || "kitc crashed because of a bug".to_owned();
         let (task, on_panic) = match effect {
-            Effect::Observe { id, full } => {
+            Effect::Observe { id, full, tasks } => {
                 let begun = executor.now();
                 (
-                    self.tasks.spawn(async move { executor.observe(id, full).await }),
+                    self.tasks.spawn(async move { executor.observe(id, full, tasks).await }),
                     Event::Observed(id, Box::new(Executor::failed_observation(begun, full, &died()))),
                 )
             }
@@ -472,7 +472,7 @@ impl Executor {
 
     /// Observes the cluster. The cluster state is read before the machines are listed: otherwise, the listing could lack a machine that the state
     /// already expects.
-    pub(crate) async fn observe(&self, id: EffectId, full: bool) -> Event {
+    pub(crate) async fn observe(&self, id: EffectId, full: bool, tasks: bool) -> Event {
         let begun = self.context.clock.now();
         let time_limit = self.time_limit();
         let leadership = timeout(time_limit, self.context.detector.observe())
@@ -528,7 +528,7 @@ impl Executor {
                 async {
                     match leaderless {
                         Some(why) => Err(why),
-                        None => self.nodes().await,
+                        None => self.nodes(tasks).await,
                     }
                 },
             );
@@ -556,9 +556,9 @@ impl Executor {
         }
     }
 
-    async fn nodes(&self) -> Result<Arc<SwarmView>, String> {
-        let time_limit = self.time_limit();
-        timeout(time_limit, self.context.swarm.nodes())
+    async fn nodes(&self, with_tasks: bool) -> Result<Arc<SwarmView>, String> {
+        let (time_limit, swarm) = (self.time_limit(), &self.context.swarm);
+        timeout(time_limit, if with_tasks { swarm.nodes_with_tasks() } else { swarm.nodes() })
             .await
             .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
             .map(Arc::new)

@@ -70,7 +70,7 @@ pub use operator::{
     ConditionReport, ControllerReport, ControllerStatus, CopiedFiles, DestroyOutcome, DestroyPlan, Destroyed, DryRun,
     Health, HistoryEntry, MachineReport, MemberReport, MemberState, NodeReport, Operator, PlannedChange, PlannedStep,
     Progress, Quorum, QuorumForecast, Reached, Recovered, Recovery, Refusal, Report, ResourceReport, Revision, Row,
-    VolumeReport, check_eviction, random_uid,
+    ServicesReport, VolumeReport, check_eviction, random_uid,
 };
 pub use own_program::{OWN_PROGRAM, is_replaced, own_sha256};
 pub use providers::{ProviderAccess, provider_of};

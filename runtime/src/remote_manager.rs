@@ -101,6 +101,10 @@ impl<M: RemoteManager> SwarmControl for Connected<M> {
         self.0.manager().await?.nodes().await
     }
 
+    async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
+        self.0.manager().await?.nodes_with_tasks().await
+    }
+
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
         self.0.manager().await?.overlay_pools().await
     }

@@ -14,6 +14,9 @@ const MAX_AGE: Duration = Duration::from_secs(60);
 /// Groups with series of their own. The others are counted as [`OTHER`].
 const MAX_GROUPS: usize = 50;
 
+/// Services with a series of their own.
+const MAX_SERVICES: usize = 50;
+
 /// Label of the groups beyond [`MAX_GROUPS`]. No group can have this name.
 const OTHER: &str = "-other-";
 
@@ -93,6 +96,15 @@ fn cluster_of(report: &Report, out: &mut Exposition) {
     }
     for (code, count) in conditions {
         out.sample(&[("code", code)], count);
+    }
+    if let Some(services) = &report.services {
+        out.family("kit_services", GAUGE, "Services of the Swarm, without jobs.").sample(&[], services.count);
+        out.family("kit_services_lacking_tasks", GAUGE, "Services with fewer healthy tasks than they should have.")
+            .sample(&[], services.lacking.len());
+        out.family("kit_service_missing_tasks", GAUGE, "Tasks that a service lacks, for the first 50 such services.");
+        for shortage in services.lacking.iter().take(MAX_SERVICES) {
+            out.sample(&[("service", &shortage.service)], shortage.wanted.saturating_sub(shortage.running));
+        }
     }
     out.family("kit_failed_replacements", GAUGE, "Failed replacements in a row, summed over all members.")
         .sample(&[], report.members.iter().map(|member| u64::from(member.failures)).sum::<u64>());

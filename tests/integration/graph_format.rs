@@ -7,6 +7,9 @@ use crate::root;
 /// Fields that all versions with format 5 know. This list never changes.
 const FIELDS_OF_FORMAT_5: &str = include_str!("fields-of-format-5.txt");
 
+/// New fields that never occur without `service_timeout`, which has a default next to them. Workers have old fields of the same names.
+const WITH_SERVICE_TIMEOUT: [&str; 2] = ["Manager.update", "ManagerUpdate.drain"];
+
 /// Returns the fields of the resources, roles and record types in a module, such as `Worker.grace`.
 fn fields_of(module: &str) -> Vec<String> {
     let (mut fields, mut owner) = (Vec::new(), None);
@@ -29,6 +32,7 @@ fn new_fields_of_the_standard_library_have_a_format() {
         for field in fields_of(&std::fs::read_to_string(&path).expect("a module")) {
             let is_old = FIELDS_OF_FORMAT_5.lines().any(|old| old == format!("{module}.{field}"));
             let is_newer = NEWER_FIELDS.iter().any(|(name, _)| field.ends_with(&format!(".{name}")));
+            let is_newer = is_newer || WITH_SERVICE_TIMEOUT.contains(&field.as_str());
             assert!(is_old || is_newer, "add {module}.{field} to NEWER_FIELDS, with a format that no release has");
             assert!(!(is_old && is_newer), "a new field has the name of {module}.{field}");
             old_fields += usize::from(is_old);

@@ -62,7 +62,7 @@ fn others(index: usize) -> Vec<usize> {
 }
 
 async fn nodes<W: SwarmWorld>(world: &W, via: usize) -> Vec<Node> {
-    world.managers()[via].1.nodes().await.expect("readable").nodes
+    world.managers()[via].1.nodes_with_tasks().await.expect("readable").nodes
 }
 
 async fn node_of<W: SwarmWorld>(world: &W, via: usize, address: &Address) -> Node {

@@ -11,12 +11,13 @@ use crate::identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId, VolumeId,
 };
 use crate::inventory::Volume;
+use crate::service_guard::ServiceGuard;
 use crate::store::StateVersion;
 use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 6;
+pub const STATE_FORMAT: u32 = 7;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every write to each manager.
 pub const MAX_STATE_BYTES: usize = 16 << 10;
@@ -79,6 +80,9 @@ pub struct ClusterState {
     /// Rolling updates that stopped after a failure, by group. A resume or a new revision continues them.
     #[serde(default, rename = "stopped_rolls", skip_serializing_if = "BTreeMap::is_empty")]
     pub stopped_updates: BTreeMap<String, StoppedUpdate>,
+    /// What the running update knows about the Swarm's services.
+    #[serde(default, skip_serializing_if = "ServiceGuard::is_empty")]
+    pub guard: ServiceGuard,
     /// Failed replacements in a row.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub failures: BTreeMap<Address, Failures>,
@@ -466,6 +470,7 @@ impl ClusterState {
             redeemed: BTreeMap::new(),
             tokens_used: BTreeSet::new(),
             stopped_updates: BTreeMap::new(),
+            guard: ServiceGuard::default(),
             failures: BTreeMap::new(),
             approvals: BTreeSet::new(),
             services: BTreeMap::new(),
@@ -477,10 +482,11 @@ impl ClusterState {
     }
 
     /// Returns the oldest format that has everything in this state. Format 2 has the orders of operators, format 3 stateful services, format 4
-    /// the reason of a stopped update, format 5 autoscaling, format 6 confirmed reboots and many groups.
+    /// the reason of a stopped update, format 5 autoscaling, format 6 confirmed reboots and many groups, format 7 the Swarm's services.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if !self.guard.is_empty() => 7,
             () if self.approvals.iter().any(|approval| matches!(approval, Approval::ReturnVolume { .. })) => 6,
             () if self.operations.values().any(|operation| operation.reboot_confirmed) => 6,
             () if last_good::is_compact(&self.last_good) => 6,

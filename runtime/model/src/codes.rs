@@ -96,6 +96,9 @@ pages! {
     "KIT7074": "a machine has the wrong IP address",
     "KIT7081": "the setup script is running",
     "KIT7082": "a setup script or a package manager is running on a host",
+    "KIT7091": "an update waits for a service",
+    "KIT7092": "an update stopped because a service did not recover",
+    "KIT7093": "a drain may end a service for good",
 }
 
 #[cfg(test)]

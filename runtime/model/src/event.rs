@@ -72,6 +72,8 @@ pub enum Effect {
         id: EffectId,
         /// True to list machines and nodes too.
         full: bool,
+        /// True to list the services and their tasks with the nodes.
+        tasks: bool,
     },
     /// Loads a revision from the store or its cache.
     LoadRevision {

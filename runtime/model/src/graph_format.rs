@@ -4,7 +4,7 @@ use kit_graph::{Graph, Properties};
 
 /// Names of the fields that the standard library got after format 5, each with the [`crate::STATE_FORMAT`] of the first version that knows
 /// it. A new field must be optional, so that a graph without it stays the same.
-pub const NEWER_FIELDS: &[(&str, u32)] = &[("start_timeout", 6)];
+pub const NEWER_FIELDS: &[(&str, u32)] = &[("start_timeout", 6), ("service_timeout", 7)];
 
 /// Returns the field of `graph` that needs the newest format, with that format. `None` if it has none of [`NEWER_FIELDS`].
 #[must_use]

@@ -8,6 +8,7 @@ mod boot;
 mod clock;
 mod cluster_state;
 mod codes;
+mod constraint;
 mod docker_api;
 mod event;
 mod graph_format;
@@ -17,6 +18,7 @@ mod inventory;
 mod metadata;
 mod plan;
 mod policy;
+mod service_guard;
 mod spec;
 mod store;
 mod swarm;
@@ -24,6 +26,7 @@ mod text;
 mod ticket;
 mod traits;
 mod wording;
+mod workload;
 
 pub use ipnet::IpNet;
 
@@ -39,6 +42,7 @@ pub use cluster_state::{
     OperationKind, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
 };
 pub use codes::{ConditionPage, REASONS};
+pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
 pub use docker_api::DockerApiVersion;
 pub use event::{ControllerIdentity, Effect, EffectId, Event, Level, Observation, Report};
 pub use graph_format::{NEWER_FIELDS, newest_field};
@@ -54,9 +58,10 @@ pub use inventory::{
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
+pub use service_guard::{ServiceGuard, ServiceHarm, ServiceShortage};
 pub use spec::{
-    Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, ServiceScripts, ServiceSpec, SnapshotPolicy, Spec,
-    SpecError, VolumeSpec, overlap,
+    Amount, DOCKER_POOL, GroupSpec, MemberSpec, ResourceSpec, Role, SERVICE_TIMEOUT_MS, ServiceScripts, ServiceSpec,
+    SnapshotPolicy, Spec, SpecError, VolumeSpec, overlap,
 };
 pub use store::{CommitResult, StateVersion, StoreError};
 pub use swarm::{
@@ -67,3 +72,4 @@ pub use traits::{
     Admission, LeaderDetector, NewHost, Provider, ProviderError, StateStore, StepLog, SwarmControl, VOLUME,
 };
 pub use wording::Wording;
+pub use workload::{BUDGET_LABEL, DrainHazard, ServiceMode, SwarmService, Task, TaskState, Workload};

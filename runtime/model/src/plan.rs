@@ -9,6 +9,7 @@ use crate::action::Action;
 use crate::cluster_state::ClusterState;
 use crate::identity::{Address, MachineId, NodeId, VolumeId};
 use crate::inventory::HostWork;
+use crate::service_guard::{ServiceHarm, ServiceShortage};
 
 /// Plan of the next requests.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -25,6 +26,8 @@ pub struct Plan {
     pub risk: Risk,
     /// Milliseconds until the first timer ends that the plan depends on. Until then, the same observation leads to the same decisions.
     pub next_timer_ms: Option<u64>,
+    /// True if a decision depends on the Swarm's tasks, so that the next observation must read them.
+    pub reads_tasks: bool,
 }
 
 /// Request with its reason.
@@ -326,6 +329,25 @@ pub enum Condition {
     WaitingForSuccessor {
         successor: Address,
     },
+    /// The tasks of services are not known. `None` until the next observation has read them.
+    TasksUnknown {
+        why: Option<String>,
+    },
+    /// The drain of a node would take more tasks of a service than its disruption budget.
+    ServiceBudget {
+        shortage: ServiceShortage,
+        budget: u32,
+    },
+    /// A service has not recovered from a drain or an update yet. In `left_ms`, the update stops.
+    WaitingForTasks {
+        shortage: ServiceShortage,
+        left_ms: u64,
+    },
+    ServiceHarmed(ServiceHarm),
+    ServiceWouldEnd {
+        service: String,
+        why: String,
+    },
 }
 
 impl Condition {
@@ -353,6 +375,8 @@ impl Condition {
                 | Self::PairingChanged { .. }
                 | Self::ServiceNotStarted { .. }
                 | Self::StateFull { .. }
+                | Self::ServiceHarmed(_)
+                | Self::ServiceWouldEnd { .. }
         )
     }
 
@@ -371,6 +395,8 @@ impl Condition {
             Self::NewNode { .. } => format!("kitc resume --rejoin{address}"),
             Self::PausedAfterFailures { .. } => format!("kitc resume{address}"),
             Self::UpdateStopped { because, .. } => format!("kitc resume {because}"),
+            Self::ServiceHarmed(harm) => format!("kitc resume {}", harm.address),
+            Self::ServiceWouldEnd { .. } => format!("kitc resume --allow-outage{address}"),
             Self::RecoveryFailed { .. } | Self::NeedsRecovery { .. } => "kitc recover".to_owned(),
             Self::PromotedByHand { node } => format!("docker node demote {node}"),
             Self::MassFailure { .. } | Self::WrongIp { .. } => format!("kitc replace{address}"),
@@ -452,6 +478,9 @@ impl Condition {
             Self::WrongIp { .. } => "KIT7074",
             Self::SetupRunning { .. } => "KIT7081",
             Self::HostBusy { .. } => "KIT7082",
+            Self::TasksUnknown { .. } | Self::ServiceBudget { .. } | Self::WaitingForTasks { .. } => "KIT7091",
+            Self::ServiceHarmed(_) => "KIT7092",
+            Self::ServiceWouldEnd { .. } => "KIT7093",
             Self::ServiceDown { .. } => "KIT7058",
             Self::LeavingService { .. } => "KIT7059",
             Self::ServiceNotStarted { .. } => "KIT7060",
@@ -652,6 +681,21 @@ impl fmt::Display for Condition {
                 "the cluster state would have {bytes} bytes, and the limit is {limit}: changes of workers are on hold"
             ),
             Self::WaitingForSuccessor { successor } => write!(f, "keeps running until {successor} is Ready"),
+            Self::TasksUnknown { why: None } => write!(f, "reading the tasks of services"),
+            Self::TasksUnknown { why: Some(why) } => write!(f, "waiting until the tasks of services are known: {why}"),
+            Self::ServiceBudget { shortage, budget } => {
+                write!(f, "waiting for its turn: {shortage}, and may lose {budget} at a time")
+            }
+            Self::WaitingForTasks { shortage, left_ms } => {
+                write!(f, "{shortage}; the update stops if it does not recover in {}", after(left_ms))
+            }
+            Self::ServiceHarmed(ServiceHarm { address, shortage }) => write!(
+                f,
+                "updates and removals stopped at {address} with this problem: {shortage}. The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"
+            ),
+            Self::ServiceWouldEnd { service, why } => {
+                write!(f, "its drain may end service {service} for good: {why}. Change the service, or allow that")
+            }
             Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),
             Self::NodeStillReady { node } => write!(f, "waiting until the Swarm reports node {node} as down"),
         }

@@ -110,6 +110,8 @@ pub struct GroupSpec {
     pub max_unavailable: Amount,
     /// Time for the tasks of a drained node to move.
     pub drain_ms: u64,
+    /// Time for services to have their tasks again after a drain, and after an update. Then the update stops.
+    pub service_timeout_ms: u64,
     /// Time that a node may be down before it is repaired.
     pub grace_ms: u64,
     /// Time that a machine may need to start and join. `None` for the default, [`crate::Policy::join_ms`].
@@ -241,6 +243,8 @@ impl std::error::Error for SpecError {}
 
 /// Default time for the tasks of a drained node to move. It exceeds the usual stop grace period of services.
 const DRAIN_MS: u64 = 300_000;
+/// Default time for services to have their tasks again. It covers the pull of a large image and a slow start.
+pub const SERVICE_TIMEOUT_MS: u64 = 300_000;
 /// Default time that a machine may need to start and join.
 pub(crate) const START_TIMEOUT_MS: u64 = 300_000;
 /// Default time before a manager that is down is repaired: until then, the quorum has one voter less.
@@ -346,7 +350,7 @@ impl Spec {
     pub fn ticket_lifetime_ms(&self, default_ms: u64) -> u64 {
         let extra_ms = |group: &GroupSpec| {
             let start_ms = group.start_timeout_ms.unwrap_or(0).saturating_sub(START_TIMEOUT_MS);
-            start_ms.saturating_add(group.drain_ms.saturating_sub(DRAIN_MS))
+            start_ms.saturating_add(group.drain_ms.max(group.service_timeout_ms).saturating_sub(DRAIN_MS))
         };
         default_ms.saturating_add(self.groups.values().map(extra_ms).max().unwrap_or(0))
     }
@@ -627,6 +631,11 @@ fn group_of(
         members: addresses,
         max_unavailable,
         drain_ms: duration(update.and_then(|update| update.get("drain")), "drain", DRAIN_MS)?,
+        service_timeout_ms: duration(
+            update.and_then(|update| update.get("service_timeout")),
+            "service_timeout",
+            SERVICE_TIMEOUT_MS,
+        )?,
         grace_ms: duration(fields.get("grace"), "grace", default_grace)?,
         start_timeout_ms: start_timeout.map(|value| duration(Some(value), "start_timeout", 0)).transpose()?,
         labels,

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::boot::ServiceReport;
 use crate::identity::{Address, Generation, NodeId};
+use crate::workload::{SwarmService, Workload};
 
 /// Leadership, as reported by the local Docker Engine. Only a committed write proves it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +46,9 @@ pub struct SwarmView {
     /// Reports of the machines of stateful services to the leader, in this minute.
     #[serde(default)]
     pub services: BTreeMap<Address, ServiceReport>,
+    /// Services of the Swarm with their tasks.
+    #[serde(default)]
+    pub workload: Workload,
 }
 
 /// Node label that records the member or slot of a node. Only managers can change node labels.
@@ -81,7 +85,7 @@ pub struct Node {
     pub state: NodeState,
     /// Set while it is a voter of the Raft group.
     pub manager: Option<ManagerStatus>,
-    /// Number of running tasks.
+    /// Number of tasks that run, start or stop on it, jobs included. 0 if it is down, or [`SwarmView::workload`] was not read.
     pub running_tasks: u32,
     /// Node labels.
     pub labels: Arc<BTreeMap<String, String>>,
@@ -181,6 +185,20 @@ impl Node {
 }
 
 impl SwarmView {
+    /// Adds the services, and counts their tasks on each node.
+    pub fn set_services(&mut self, services: Arc<[SwarmService]>) {
+        let mut counts: BTreeMap<&NodeId, u32> = BTreeMap::new();
+        let tasks = services.iter().flat_map(|service| &service.tasks).filter(|task| task.occupies_node());
+        for node in tasks.filter_map(|task| task.node.as_ref()) {
+            *counts.entry(node).or_default() += 1;
+        }
+        // The tasks of a node that is down are unknown, and do not move.
+        for node in &mut self.nodes {
+            node.running_tasks = counts.get(&node.id).copied().filter(|_| node.state != NodeState::Down).unwrap_or(0);
+        }
+        self.workload = Workload::Services(services);
+    }
+
     /// Returns the nodes of `address`.
     pub fn nodes_of<'a>(&'a self, address: &'a Address) -> impl Iterator<Item = &'a Node> {
         self.nodes.iter().filter(move |node| node.address.as_ref() == Some(address))

@@ -181,8 +181,14 @@ pub trait LeaderDetector: Send + Sync {
 /// Controls the Swarm through the local Docker Engine.
 #[async_trait]
 pub trait SwarmControl: Send + Sync {
-    /// Returns all nodes.
+    /// Returns all nodes. It need not read their tasks.
     async fn nodes(&self) -> Result<SwarmView, String>;
+
+    /// Returns all nodes, and all services with their tasks. If only the tasks cannot be read, [`SwarmView::workload`] has the error.
+    /// The default is for implementations whose [`Self::nodes`] has them.
+    async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
+        self.nodes().await
+    }
 
     /// Returns the address pools of overlay networks. Empty if they are not known.
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, String>;

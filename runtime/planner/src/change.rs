@@ -181,7 +181,8 @@ pub struct Resume {
     pub address: Option<Address>,
     /// Members that may get an empty volume.
     pub replace_volumes: Vec<Address>,
-    /// Only managers that may be replaced, although the Swarm has no leader until they are back.
+    /// The only manager, which may be replaced although the Swarm has no leader until it is back. Any other node allows drains that may
+    /// end a service for good.
     pub outages: Vec<Address>,
     /// Members that may join as a new node with their volume.
     pub rejoins: Vec<Address>,
@@ -230,6 +231,7 @@ pub fn commit_revision(
     // A new revision retries what failed.
     next.failures.clear();
     next.stopped_updates.clear();
+    (next.guard.stopped, next.guard.may_end) = (None, false);
     next.scaling = kept_counts(state, committed, new);
     next.format = next.needed_format();
     Ok(next)
@@ -293,10 +295,13 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
         return Err(ChangeRefused::Destroying);
     }
     for address in what.addresses() {
+        // A removed node that waits for this approval has no record.
         let known = spec.content_of(address).is_some()
+            || (what.outages.contains(address) && state.last_good.contains_key(address.group()))
             || spec.volume(address).is_some()
             || state.operations.contains_key(address)
-            || state.failures.contains_key(address);
+            || state.failures.contains_key(address)
+            || state.guard.stopped.as_ref().is_some_and(|harm| harm.address == *address);
         if !known {
             return Err(ChangeRefused::NoSuchAddress { address: address.clone() });
         }
@@ -306,16 +311,24 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
         next.paused = None;
         next.failures.clear();
         next.stopped_updates.clear();
+        next.guard.stopped = None;
     }
     for address in what.addresses() {
         let member = address.owner().unwrap_or_else(|| address.clone());
         next.failures.remove(&member);
         next.stopped_updates.retain(|_, stopped| stopped.because != member);
+        next.guard.stopped.take_if(|harm| harm.address == member);
     }
     // The operator gives up a snapshot.
     next.approvals.retain(|approval| !(approval.is_order() && what.replace_volumes.contains(approval.address())));
     next.approvals.extend(what.replace_volumes.iter().cloned().map(Approval::ReplaceVolume));
-    next.approvals.extend(what.outages.iter().cloned().map(Approval::Outage));
+    for address in &what.outages {
+        if spec.manager_group().is_some_and(|group| group.members.as_slice() == [address.clone()]) {
+            next.approvals.insert(Approval::Outage(address.clone()));
+        } else {
+            next.guard.may_end = true;
+        }
+    }
     next.approvals.extend(what.rejoins.iter().cloned().map(Approval::Rejoin));
     Ok(next)
 }

@@ -31,7 +31,8 @@ pub fn identify_nodes(swarm: &SwarmView, inventory: &Inventory) -> SwarmView {
         };
         Node { address, generation, ..node.clone() }
     };
-    SwarmView { nodes: swarm.nodes.iter().map(identified).collect(), services: swarm.services.clone() }
+    let nodes = swarm.nodes.iter().map(identified).collect();
+    SwarmView { nodes, services: swarm.services.clone(), workload: swarm.workload.clone() }
 }
 
 /// Returns the nodes and services of an observation on the manager `me`, as in [`identify_nodes`]. If it leads, it knows that the leader's

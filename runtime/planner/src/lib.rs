@@ -3,9 +3,11 @@
 //! The crate has no clock, no randomness and no provider names. The same input gives the same output.
 
 mod boot;
+mod budget;
 mod change;
 mod drift;
 mod few;
+mod forecast;
 mod identity;
 mod join;
 mod lease_guard;
@@ -22,11 +24,13 @@ pub use boot::{
     BootRefusal, BootStep, DiskName, DiskStep, Found, FoundDisk, FoundRecord, FoundSwarm, SwarmEntry, VolumeRecord,
     boot, boot_new_cluster, disk, may_restore,
 };
+pub use budget::{ServiceHealth, service_health};
 pub use change::{
     ChangeRefused, MAX_HISTORY, MAX_PAUSE_REASON_CHARS, Resume, commit_revision, destroy, order, pause, resume,
     rollback_target,
 };
 pub use drift::{Drift, DriftKind, drift, host_problem, machine_state};
+pub use forecast::{AffectedService, ServiceForecast};
 pub use identity::{identify_nodes, identify_observed};
 pub use join::{
     JoinDenied, JoinPurpose, JoinRequest, MAX_JOINING, TicketAccepted, TicketRejected, precheck, redeem,

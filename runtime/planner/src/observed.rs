@@ -379,9 +379,15 @@ impl Specs {
             return false;
         }
         // A manager is drained and terminated only after its demotion. The last leader saw the demotion itself.
-        let is_demoted = |operation: &Operation| {
-            operation.kind == OperationKind::Remove
-                && (operation.availability.is_some() || !operation.pending_termination.is_empty())
+        let is_demoted = |operation: &Operation| match operation.kind {
+            OperationKind::Remove => operation.availability.is_some() || !operation.pending_termination.is_empty(),
+            // It is terminated before it has joined.
+            OperationKind::Create => {
+                let mut live = inventory.machines_of(address).filter(|machine| !machine.state.is_terminal());
+                inventory.volume_of(address).is_some_and(|volume| !volume.formed)
+                    && live.any(|machine| operation.pending_termination.contains(&machine.id))
+            }
+            OperationKind::Repair | OperationKind::Update => false,
         };
         let mut nodes = swarm.iter().flat_map(|swarm| swarm.nodes_of(address)).peekable();
         // Only Kit ends the machine of a host. One that did not answer during the removal of its node has no order to rejoin.

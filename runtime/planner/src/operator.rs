@@ -350,7 +350,8 @@ fn recover_after(
             };
             let mut lost = LostMachine::of(dead, volume, spec);
             if let Some(terminated) = terminated.filter(|_| dead.is_none()) {
-                lost.id = terminated.clone();
+                // Without the listed machine, the request has another generation, and so needs another token.
+                lost.id = MachineId::new(format!("{terminated} unlisted"));
             }
             match repair::recreate(uid, spec, address, &lost, retries, now) {
                 Some(action) => unless_pending(address, action, why, retries, now),

@@ -4,6 +4,7 @@
 //! | --- | --- |
 //! | `plan/member.rs` | the next step of one member or slot: its volume, its machine, its node |
 //! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
+//! | `plan/wave.rs` | when a node may be drained, and when its services have recovered |
 //! | `plan/groups.rs` | rolling updates, and slots of groups with a count |
 //! | `plan/autoscale.rs` | the count of groups with a range |
 //! | `plan/host.rs` | hosts that do not answer, and that Kit cannot replace |
@@ -26,6 +27,7 @@ mod removal;
 mod service;
 mod start;
 mod state_update;
+mod wave;
 
 use std::cell::{Cell, OnceCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,14 +36,15 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec,
-    Inventory, Machine, MachineState, MemberSpec, Now, OperationKind, Plan, Policy, RevisionId, Risk, Role, Spec, Step,
-    StoppedUpdate, SwarmView,
+    Inventory, Machine, MachineState, MemberSpec, Node, NodeState, Now, OperationKind, Plan, Policy, RevisionId, Risk,
+    Role, Spec, Step, StoppedUpdate, SwarmView,
 };
 
 pub use self::member::has_labels_of;
 pub use self::service::{membership, memberships, service_reports};
 use self::state_update::{StateUpdate, WORKER_LIMIT};
 pub(crate) use self::state_update::{order_limit, state_limit};
+use crate::budget::ServiceHealth;
 use crate::change::restarted;
 use crate::observed::Specs;
 use crate::observed::{ObservedMember, ObservedState};
@@ -75,6 +78,9 @@ struct PlanInput<'a> {
     group_sizes: BTreeMap<&'a str, usize>,
     /// Configuration of workers without a group in the revision, once it is needed.
     removed_workers: OnceCell<GroupSpec>,
+    /// Health of the Swarm's services, once it is needed.
+    services: OnceCell<Vec<ServiceHealth<'a>>>,
+    reads_tasks: Cell<bool>,
 }
 
 /// Plan under construction.
@@ -86,6 +92,8 @@ struct Planner<'s> {
     transfer_leadership: Option<Address>,
     /// Healthy managers that the steps of this plan stop.
     stopped_managers: BTreeSet<Address>,
+    /// Nodes that this plan starts to disrupt voluntarily, in a Swarm with services.
+    wave: Vec<&'s Node>,
 }
 
 /// A member or slot with its configuration and its observed machines, volumes and nodes.
@@ -160,6 +168,8 @@ pub(crate) fn plan_observed(
         voters: Voters::of(swarm),
         pinned_ips: OnceCell::new(),
         removed_workers: OnceCell::new(),
+        services: OnceCell::new(),
+        reads_tasks: Cell::new(false),
     };
     let mut planner = Planner::new(&input);
     if !input.is_formed() {
@@ -281,6 +291,12 @@ impl<'s> MemberContext<'s> {
         self.group.role == Role::Manager
     }
 
+    /// The node of its machine, if that is ready.
+    fn ready_node(&self) -> Option<&'s Node> {
+        let mut nodes = self.observed.live().filter_map(|machine| self.observed.node_of(machine));
+        nodes.find(|node| node.state == NodeState::Ready)
+    }
+
     fn volume_deleted(&self) -> Condition {
         Condition::VolumeDeleted { has_snapshots: self.member.is_some_and(|member| member.snapshots.is_some()) }
     }
@@ -295,6 +311,7 @@ impl<'s> Planner<'s> {
             blocked: Vec::new(),
             transfer_leadership: None,
             stopped_managers: BTreeSet::new(),
+            wave: Vec::new(),
         }
     }
 
@@ -334,6 +351,7 @@ impl<'s> Planner<'s> {
         self.update_targets();
         self.take_snapshots();
         self.finish_updates();
+        self.finish_waves();
     }
 
     /// Marks the volume of the first manager as formed. Nothing else happens before that.
@@ -445,7 +463,8 @@ impl<'s> Planner<'s> {
             let state = self.next_state.state();
             let is_busy = state.operations.keys().any(|address| address.group() == group.name)
                 || state.batches.iter().any(|batch| batch.group == group.name)
-                || state.stopped_updates.contains_key(&group.name);
+                || state.stopped_updates.contains_key(&group.name)
+                || state.guard.stopped.is_some();
             let is_recorded = state.last_good.get(&group.name) == Some(&input.state.revision);
             if !is_recorded && !is_busy && input.inventory.complete && group.addresses().all(|it| is_running(&it)) {
                 self.next_state.set_last_good(&group.name, &input.state.revision);
@@ -469,6 +488,7 @@ impl<'s> Planner<'s> {
             blocked: self.blocked,
             transfer_leadership: self.transfer_leadership,
             next_timer_ms: self.input.next_timer_ms.get(),
+            reads_tasks: self.input.reads_tasks.get(),
             risk: Risk {
                 voters: voters.entries(),
                 majority: voters.majority(),
@@ -578,7 +598,8 @@ impl<'s> Planner<'s> {
             former.groups.get(&group.name).is_some_and(|former| former.content == dead.ownership.content)
         });
         let is_updating = input.state.operations.iter().any(is_update);
-        if self.stopped_update(group).is_some() || (is_updating && was_former) { last_good } else { current }
+        let is_stopped = self.stopped_update(group).is_some() || input.state.guard.stopped.is_some();
+        if is_stopped || (is_updating && was_former) { last_good } else { current }
     }
 
     /// Returns the last revision that `group` completely ran.

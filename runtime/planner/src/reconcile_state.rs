@@ -123,6 +123,14 @@ const UNSEEN_ELECTION_MS: u64 = 20_000;
 /// Time from a request to reboot a machine until the Swarm shows it. Until then, a ready node proves nothing.
 const UNSEEN_REBOOT_MS: u64 = 10_000;
 
+/// Time that a listing usually takes at most.
+const LISTING_MS: u64 = 5_000;
+
+/// Returns the time from which a listing that arrives `now` is evidence of absence: its start, unless the controller was frozen since.
+pub(crate) fn evidence_ms(inventory: &Inventory, now: Now) -> u64 {
+    inventory.at.boot_ms.max(now.boot_ms.saturating_sub(LISTING_MS))
+}
+
 /// Input of one [`ReconcileState::observe`], and the timers before it.
 struct Observation<'a> {
     before: ReconcileState,
@@ -517,7 +525,7 @@ impl Observation<'_> {
     ) {
         let known = before.get(address).copied();
         let listed_ms = self.inventory.at.boot_ms;
-        let first_ms = known.map_or(listed_ms, |known| known.first_ms);
+        let first_ms = known.map_or(evidence_ms(self.inventory, self.now), |known| known.first_ms);
         let confirmed = self.inventory.strong || listed_ms.saturating_sub(first_ms) >= self.policy.absence_ms;
         // An incomplete listing proves nothing, so an earlier result stays.
         let absence = if self.inventory.complete { Some(Absence { first_ms, confirmed }) } else { known };

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use kit_model::{
     Address, Approval, Authority, BlockedCondition, Call, CallId, ClusterState, CommitResult, Condition,
     ControllerIdentity, Effect, EffectId, Epoch, Event, Inventory, Leadership, Lease, LeaseHolder, LeaseState, Level,
-    MAX_STATE_BYTES, Machine, Now, Observation, Outcome, Plan, Policy, Report, RevisionId, Spec, StateError,
-    StateVersion, Step, StoreError, SwarmView, Versioned,
+    MAX_STATE_BYTES, Machine, Now, Observation, OperationKind, Outcome, Plan, Policy, Report, RevisionId, Spec,
+    StateError, StateVersion, Step, StoreError, SwarmView, Versioned, Workload,
 };
 
 use self::hooks::count_changes;
@@ -48,6 +48,8 @@ pub struct Reconciler {
     lease_guard: LeaseGuard,
     /// True while the local Docker Engine reports itself as leader.
     leads: bool,
+    /// True while the plans need the Swarm's tasks.
+    reads_tasks: bool,
     /// End of the time in which an earlier quorum recovery may still send requests.
     recovery_until_ms: u64,
     quorum_loss: QuorumLoss,
@@ -141,6 +143,7 @@ impl Reconciler {
             hooks: BTreeMap::new(),
             lease_guard: LeaseGuard::closed(),
             leads: false,
+            reads_tasks: false,
             recovery_until_ms: 0,
             quorum_loss: QuorumLoss::default(),
             settled_ms: 0,
@@ -292,7 +295,7 @@ impl Reconciler {
                 let id = self.effect_id();
                 self.observing = Some(Pending { id, started_ms: now.boot_ms });
                 let full = self.leads || self.role == ControllerRole::Recovering || self.quorum_loss.takes_listing(now);
-                out.push(Effect::Observe { id, full });
+                out.push(Effect::Observe { id, full, tasks: self.leads && self.reads_tasks });
                 now.boot_ms + timeout_ms
             }
         };
@@ -555,6 +558,11 @@ impl Reconciler {
         let timer_ms = planned.next_timer_ms.map(|left_ms| now.boot_ms.saturating_add(left_ms));
         let expiry_ms = timers.next_expiry_ms(seen.begun.boot_ms, &self.policy);
         self.idle_until_ms = timer_ms.into_iter().chain(expiry_ms).min().unwrap_or(u64::MAX);
+        let is_updating = state.value.operations.values().any(|operation| operation.kind == OperationKind::Update);
+        self.reads_tasks = planned.reads_tasks || (self.reads_tasks && is_updating);
+        if self.reads_tasks && swarm.workload == Workload::NotRead {
+            self.idle_until_ms = 0;
+        }
         self.report_conditions(planned.blocked.clone(), now, out);
         self.commit_and_lease(state, planned, now, out);
     }

@@ -352,7 +352,7 @@ fn acts(controller: &mut Reconciler, it: &Cluster, version: u64, from_ms: u64, u
         while let Some(event) = events.pop() {
             for effect in controller.handle(event, now) {
                 match effect {
-                    Effect::Observe { id, full } => {
+                    Effect::Observe { id, full, .. } => {
                         let observation = Observation {
                             begun: now,
                             leadership: Leadership::Leader,

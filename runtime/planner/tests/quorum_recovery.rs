@@ -80,7 +80,7 @@ impl Recovery {
         while let Some(event) = events.pop() {
             for effect in self.controller.handle(event, at(seconds)) {
                 match effect {
-                    Effect::Observe { id, full } => {
+                    Effect::Observe { id, full, .. } => {
                         (self.observing, self.full) = (id, full);
                         self.listed |= full;
                     }

@@ -11,6 +11,7 @@ use kit_graph::{
 use kit_model::{Address, Role, Spec, Wording};
 
 use crate::fault::FaultKind;
+use crate::stack::StackService;
 
 /// Maximum number of machines.
 pub const MAX_MACHINES: usize = 10_000;
@@ -41,6 +42,8 @@ pub struct SimulatedCluster {
     has_hosts: bool,
     /// Members and slots that are checked in each listing.
     watched: Arc<[Address]>,
+    /// Services of its Swarm.
+    stack: Arc<[StackService]>,
 }
 
 /// Graph that cannot be simulated.
@@ -108,8 +111,14 @@ impl SimulatedCluster {
         if spec.manager_group().is_none_or(|group| group.members.is_empty()) {
             return Err(SimulatedClusterError::NoLeader);
         }
-        let mut cluster =
-            Self { graph: Arc::new(graph), spec: Arc::new(spec), substituted, has_hosts, watched: Arc::from([]) };
+        let mut cluster = Self {
+            graph: Arc::new(graph),
+            spec: Arc::new(spec),
+            substituted,
+            has_hosts,
+            watched: Arc::from([]),
+            stack: Arc::from([]),
+        };
         let mut watched = cluster.managers().to_vec();
         if machines <= MAX_WATCHED {
             watched.extend(cluster.others());
@@ -197,6 +206,18 @@ impl SimulatedCluster {
         }
         graph.hash = graph.content_hash();
         Self::new(graph)
+    }
+
+    /// Returns the same cluster with these services in its Swarm. They are deployed once all nodes are ready.
+    #[must_use]
+    pub fn with_stack(self, stack: &[StackService]) -> Self {
+        Self { stack: stack.into(), ..self }
+    }
+
+    /// Returns the services of its Swarm.
+    #[must_use]
+    pub fn stack(&self) -> &[StackService] {
+        &self.stack
     }
 
     /// Returns the same cluster with a stateful service of this number of members.

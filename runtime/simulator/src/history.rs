@@ -61,6 +61,8 @@ pub(crate) struct History {
     pub(crate) may_rejoin: BTreeSet<Address>,
     /// Members and generations for which a request to reboot was sent. A recovery keeps the generation.
     pub(crate) rebooted: BTreeSet<(Address, Generation)>,
+    /// Number of tasks on each node that has any. `None` in a Swarm without services.
+    pub(crate) tasks: Option<BTreeMap<NodeId, u32>>,
 }
 
 /// Start of a condition, and its end if it is over.
@@ -170,6 +172,8 @@ pub(crate) enum Event<'a> {
     TransferringLeadership { member: &'a Address, view: &'a View },
     /// The status has turned out to be false, in this way.
     FalseStatus(&'a str),
+    /// A drain took more tasks of a service than its budget.
+    BudgetExceeded(&'a str),
     /// The plan of a controller has a condition that concerns the space in the cluster state, or another member.
     Waits(&'a BlockedCondition),
     /// Anything else.
@@ -182,6 +186,7 @@ impl History {
             policy,
             has_hosts: false,
             specs: BTreeMap::new(),
+            tasks: None,
             state: None,
             epochs: BTreeMap::new(),
             writes: BTreeMap::new(),

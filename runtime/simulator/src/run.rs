@@ -10,6 +10,7 @@ use crate::fault::{Fault, FaultKind, Origin};
 use crate::invariants::InvariantViolation;
 use crate::schedule::{random_schedule, shrink};
 use crate::simulation::Simulation;
+use crate::stack::ServiceOutage;
 
 /// Seed for the creation of the cluster. All runs that start with a ready cluster share it.
 const BOOTSTRAP_SEED: u64 = 0;
@@ -59,6 +60,8 @@ pub struct Run {
     pub steps: u64,
     /// Final numbers.
     pub totals: Totals,
+    /// Availability of each service of the Swarm.
+    pub outages: Vec<ServiceOutage>,
 }
 
 /// Numbers at the end of a run.
@@ -138,6 +141,7 @@ impl Simulator {
         let cluster = Arc::new(cluster);
         let mut ready = Simulation::new(Arc::clone(&cluster), policy.clone(), BOOTSTRAP_SEED, Timeline::new(true));
         ready.run_until_converged();
+        ready.deploy_stack();
         let violation = ready.violation.take();
         if violation.is_none() {
             ready.note_ready();
@@ -175,6 +179,7 @@ impl Simulator {
             simulation.randomize_cloud(seed);
             simulation.schedule_faults(Origin::Boot, faults);
             simulation.run_until_converged();
+            simulation.deploy_stack();
             if simulation.violation.is_none() {
                 simulation.note_ready();
             }

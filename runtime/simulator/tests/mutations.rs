@@ -12,8 +12,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kit_graph::{Member, Population, Properties};
-use kit_model::Policy;
-use kit_simulator::{FAULTS, Fault, INVARIANTS, Run, SimulatedCluster, Simulator};
+use kit_model::{Policy, ServiceMode};
+use kit_simulator::{FAULTS, Fault, INVARIANTS, Run, SimulatedCluster, Simulator, StackService};
 
 const TABLE: &str = include_str!("mutations.md");
 
@@ -224,6 +224,10 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
     let cluster = match workers.ends_with("members of a service") {
         true => of_size(managers, 0).with_service(number(workers)).expect(text),
         false if workers.ends_with("on hosts") => SimulatedCluster::of_hosts(managers, number(workers)).expect(text),
+        false if workers.ends_with("with a stack") => {
+            let web = StackService { start_ms: 40_000, ..StackService::new("web", ServiceMode::Replicated(8)) };
+            of_size(managers, number(workers)).with_stack(&[web])
+        }
         false if workers.ends_with("with volumes") => of_size(managers, 0).with_databases(number(workers)).expect(text),
         false => of_size(managers, number(workers)),
     };

@@ -236,7 +236,7 @@ async fn concurrent_requests_are_limited() {
 async fn observation_times_out_with_errors() {
     let directory = tempfile::tempdir().unwrap();
     let world = Arc::new(World { hangs: true, ..World::default() });
-    let Event::Observed(_, seen) = executor(&world, directory.path()).observe(EffectId(1), true).await else {
+    let Event::Observed(_, seen) = executor(&world, directory.path()).observe(EffectId(1), true, false).await else {
         panic!("no observation")
     };
     assert!(matches!(seen.leadership, Leadership::Unknown(_)));
@@ -252,7 +252,7 @@ async fn observed_cluster_state_is_cached() {
     let executor = executor(&world, directory.path());
     let cluster_state = ClusterState::first(ClusterUid::from("u"), RevisionId::from("sha256:00"));
     assert!(matches!(executor.context.store.create_state(&cluster_state).await, CommitResult::Committed(_)));
-    let _ = executor.observe(EffectId(1), false).await;
+    let _ = executor.observe(EffectId(1), false, false).await;
     assert_eq!(executor.state.cached_state().unwrap().value, cluster_state);
 }
 

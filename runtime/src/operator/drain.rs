@@ -1,20 +1,23 @@
 //! Availability of a node, set by an operator.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kit_model::{Action, Address, Availability, Node, NodeState};
-use kit_planner::ChangeRefused;
+use kit_model::{Action, Address, Availability, Node, NodeState, ServiceShortage, Workload};
+use kit_planner::{ChangeRefused, ServiceHealth, service_health};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Operator;
 use super::apply::describe_failure;
 use super::apply::refused;
+use super::swarm_services::has_unknown_tasks;
 use super::view::ClusterView;
 use crate::codes;
 use crate::error::OperatorError;
 
 impl Operator {
-    /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit` until it has no tasks.
+    /// Sets the availability of the node of `address`. After a drain, waits up to `time_limit` until its tasks run elsewhere, and returns
+    /// the services with tasks that no other node fits.
     ///
     /// # Errors
     /// If no manager answers, the address has no node, Kit controls its availability, no other node accepts tasks, or time is over.
@@ -23,12 +26,27 @@ impl Operator {
         address: &Address,
         availability: Availability,
         time_limit: Duration,
-    ) -> Result<(), OperatorError> {
+    ) -> Result<Vec<ServiceShortage>, OperatorError> {
         let begun = Instant::now();
+        let mut broken_before = None;
         loop {
             let reached = self.reach_for(None).await?;
             let view = self.view(None).await?;
             let node = self.changeable_node(&view, address, availability)?;
+            let swarm = view.swarm.as_ref().ok();
+            let services = swarm.filter(|swarm| !has_unknown_tasks(swarm)).and_then(|swarm| match &swarm.workload {
+                Workload::Services(services) => Some(service_health(swarm, services, |_| false)),
+                Workload::NotRead | Workload::Unreadable(_) => None,
+            });
+            if let (None, Some(services)) = (&broken_before, &services) {
+                let broken = services.iter().map(|health| (health.service.name.clone(), health.broken()));
+                broken_before = Some(broken.collect::<BTreeMap<_, _>>());
+            }
+            let lost_tasks = |health: &&ServiceHealth<'_>| {
+                let before = broken_before.as_ref().and_then(|broken| broken.get(&health.service.name));
+                health.is_guarded() && health.missing() > before.copied().unwrap_or(u32::MAX)
+            };
+            let harmed: Vec<&ServiceHealth<'_>> = services.iter().flatten().filter(lost_tasks).collect();
             let pending = if node.availability != availability {
                 let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
                 let call = self.call(address, action);
@@ -37,10 +55,16 @@ impl Operator {
                     .as_ref()
                     .and_then(describe_failure)
                     .unwrap_or_else(|| "the change is not confirmed".to_owned())
-            } else if availability == Availability::Drain && node.running_tasks > 0 {
+            } else if availability != Availability::Drain {
+                return Ok(Vec::new());
+            } else if services.is_none() {
+                "it gets no new tasks, but the tasks of services are not known".to_owned()
+            } else if node.running_tasks > 0 {
                 format!("it gets no new tasks, but still runs {}", node.running_tasks)
+            } else if let Some(health) = harmed.iter().find(|health| health.missing() > health.unplaced) {
+                format!("it has no tasks, but {}", health.shortage())
             } else {
-                return Ok(());
+                return Ok(harmed.iter().map(|health| health.shortage()).collect());
             };
             if begun.elapsed() >= time_limit {
                 let why = format!("{address} after {} s: {pending}", time_limit.as_secs());

@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use kit_graph::{Explained, Graph, Instance, OriginKind, Value};
 use kit_model::{
-    Address, BootId, ClusterState, ClusterUid, ControllerIdentity, Inventory, Now, Plan, RevisionId, Spec, SwarmView,
+    Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan, RevisionId, Spec,
+    SwarmView,
 };
-use kit_planner::{ChangeRefused, ReconcileState, RetryTracker, Specs};
+use kit_planner::{ChangeRefused, ReconcileState, RetryTracker, ServiceForecast, Specs};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -16,6 +17,7 @@ use super::apply::{Revision, refused};
 use super::changes::{ChangeKind, PlannedChange, changes};
 use super::condition::{ConditionGroup, ConditionReport, grouped};
 use super::quorum::QuorumForecast;
+use super::swarm_services::forecast_services;
 use super::versions::NeededFormat;
 use super::view::ClusterView;
 use crate::error::OperatorError;
@@ -45,6 +47,9 @@ pub struct DryRun {
     pub conditions: Vec<ConditionReport>,
     /// Forecast of the quorum. None before the Swarm is formed.
     pub quorum: Option<QuorumForecast>,
+    /// Forecast of the Swarm's services. None without any, if their tasks are unknown, and if no node is replaced or removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services: Option<ServiceForecast>,
     /// Warnings that require no action.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
@@ -316,6 +321,12 @@ impl Operator {
         };
         let interrupts = shown.changes.iter().any(interrupts);
         shown.quorum = Some(QuorumForecast::of(swarm, interrupts, managers.map_or(0, |group| group.count)));
+        shown.services = forecast_services(swarm, &new.spec, &next, &shown.changes);
+        if shown.may_end_services() {
+            // The forecast names all of them, and the flag.
+            let would_end = Condition::ServiceWouldEnd { service: String::new(), why: String::new() }.code();
+            shown.conditions.retain(|condition| condition.code != would_end);
+        }
         shown
     }
 }
@@ -347,6 +358,7 @@ fn shown(
             .collect(),
         conditions: plan.blocked.iter().map(ConditionReport::from).collect(),
         quorum: None,
+        services: None,
         warnings: Vec::new(),
         refused: None,
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, ClusterState, Condition, Spec, Versioned};
+use kit_model::{Address, BlockedCondition, ClusterState, Condition, Spec, Versioned};
 use kit_planner::{Drift, DriftKind, drift};
 use tokio::time::{Instant, sleep};
 
@@ -68,6 +68,7 @@ impl Operator {
             let total = targets_of(spec);
             let waits = match observe {
                 Ok(view) => match seen(spec, &view) {
+                    Ok(_) if let Some(error) = stopped_for_services(&view) => return Err(error),
                     Ok(found) if found.is_empty() => {
                         progress.waiting(total, total, "done");
                         return Ok(view);
@@ -153,6 +154,25 @@ impl Operator {
     }
 }
 
+/// Returns an error if a service keeps the update from continuing without a person.
+fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
+    let state = &view.cluster_state.as_ref()?.value;
+    let harmed = state
+        .guard
+        .stopped
+        .clone()
+        .map(|harm| BlockedCondition { address: None, reason: Condition::ServiceHarmed(harm) });
+    let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
+    let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&state.revision));
+    let mut blocked = leader.iter().filter(|_| is_current && !state.guard.may_end).flat_map(|it| &it.status.blocked);
+    let blocked =
+        harmed.or_else(|| blocked.find(|it| matches!(it.reason, Condition::ServiceWouldEnd { .. })).cloned())?;
+    let address = blocked.address.as_ref().map(|address| format!("{address}: ")).unwrap_or_default();
+    let command = blocked.reason.command(blocked.address.as_ref())?;
+    let error = OperatorError::new(codes::NOT_CONVERGED, format!("{address}{}", blocked.reason));
+    Some(error.with_help(format!("`{command}` continues; `kitc explain {}` has the details", blocked.reason.code())))
+}
+
 fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
     let inventory = view.inventory.as_ref().map_err(Clone::clone)?;
     let cluster_state = view.cluster_state.as_ref().ok_or_else(|| {
@@ -161,10 +181,12 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
     })?;
     let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
     let mut found = drift(spec, inventory, Some(swarm), Some(&cluster_state.value));
-    // Machines report their boot only to the leader.
+    // Only the leader has the boot reports of machines, and knows which service an update waits for.
     let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
     for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
-        if matches!(blocked.reason, Condition::BootFailed { .. })
+        let is_for_service =
+            matches!(blocked.reason, Condition::ServiceBudget { .. } | Condition::WaitingForTasks { .. });
+        if (is_for_service || matches!(blocked.reason, Condition::BootFailed { .. }))
             && let Some(drift) = found.iter_mut().find(|drift| drift.address == blocked.address)
         {
             drift.why = blocked.reason.to_string();

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kit_model::{Availability, NodeRole, NodeState, OperationKind, short_duration};
+use kit_model::{Availability, NodeRole, NodeState, OperationKind, ServiceShortage, short_duration};
 use kit_planner::Next;
 use serde::Serialize;
 
@@ -154,6 +154,12 @@ impl Report {
         }
     }
 
+    /// Services of the Swarm that lack tasks.
+    #[must_use]
+    pub fn lacking_services(&self) -> &[ServiceShortage] {
+        self.services.as_ref().map_or(&[], |services| &services.lacking)
+    }
+
     /// True if a problem does not end without a person.
     fn needs_person(&self) -> bool {
         self.controller_down.is_some() || self.all_conditions().any(|condition| condition.action_required)
@@ -174,9 +180,17 @@ impl Report {
         let all = self.members.len();
         let ready = count(|member| member.state == MemberState::Ready);
         let detail = match self.health {
-            Health::Healthy if self.unmanaged_nodes.is_empty() => format!("{} ready and up to date", nodes(all)),
             Health::Healthy => {
-                format!("{} ready and up to date, {} not in the file", nodes(all), self.unmanaged_nodes.len())
+                let unmanaged = match self.unmanaged_nodes.len() {
+                    0 => String::new(),
+                    count => format!(", {count} not in the file"),
+                };
+                let services = match self.lacking_services().len() {
+                    0 => String::new(),
+                    1 => ", but 1 service lacks tasks".to_owned(),
+                    count => format!(", but {count} services lack tasks"),
+                };
+                format!("{} ready and up to date{unmanaged}{services}", nodes(all))
             }
             Health::Updating if self.leader_moves => "another manager becomes the Swarm leader".to_owned(),
             Health::Updating => {
@@ -295,6 +309,15 @@ impl Report {
             let state = if resource.id.is_some() { "is being created" } else { "is not created yet" };
             let text = format!("{}: {state}", resource.address);
             causes.push(ConditionGroup { text, action_required: false, commands: Vec::new() });
+        }
+        for shortage in self.lacking_services().iter().take(MAX_ROWS_PER_GROUP) {
+            // Docker allows no character in the name that a shell would interpret.
+            let commands = shortage.why.iter().map(|_| format!("docker service ps --no-trunc {}", shortage.service));
+            let commands = commands.collect();
+            causes.push(ConditionGroup { text: shortage.to_string(), action_required: false, commands });
+        }
+        if let more @ 1.. = self.lacking_services().len().saturating_sub(MAX_ROWS_PER_GROUP) {
+            causes.push(note(&format!("{more} more services lack tasks"), "kitc status --format json"));
         }
         let next_step = self.next_step().map(|next| ConditionGroup {
             text: next.to_string(),

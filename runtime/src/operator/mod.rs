@@ -29,6 +29,7 @@ mod removed_hosts;
 mod report;
 mod resources;
 mod secrets;
+mod swarm_services;
 mod versions;
 mod view;
 
@@ -61,6 +62,7 @@ pub use remote_files::CopiedFiles;
 pub use report::{
     ControllerReport, ControllerStatus, MachineReport, MemberReport, NodeReport, Report, ResourceReport, VolumeReport,
 };
+pub use swarm_services::ServicesReport;
 pub use view::ClusterView;
 
 use crate::backend::ClusterBackend;

@@ -17,9 +17,13 @@ use super::condition::ConditionReport;
 use super::destroyed::kept_volumes;
 use super::health::{Health, MemberState};
 use super::quorum::Quorum;
+use super::swarm_services::ServicesReport;
 use super::view::ClusterView;
 use crate::error::OperatorError;
 use crate::status_file::{PublishedStatus, STATUS_AT_LEAST_EVERY_MS, status_in};
+
+/// Code of [`Condition::ServiceHarmed`].
+const SERVICE_HARMED: &str = "KIT7092";
 
 /// State of a cluster.
 #[derive(Debug, Clone, Serialize)]
@@ -87,6 +91,9 @@ pub struct Report {
     pub members: Vec<MemberReport>,
     /// Nodes of the Swarm that belong to no member or slot.
     pub unmanaged_nodes: Vec<NodeReport>,
+    /// Services of the Swarm. None if their tasks are unknown.
+    #[serde(skip_serializing_if = "has_no_services")]
+    pub services: Option<ServicesReport>,
     /// Declared resources.
     pub resources: Vec<ResourceReport>,
     /// Groups with a range as their count.
@@ -105,6 +112,11 @@ pub struct Report {
     pub controllers: Vec<ControllerReport>,
     /// When the state was collected, in milliseconds since 1970.
     pub observed_wall_ms: u64,
+}
+
+#[allow(clippy::ref_option, reason = "serde passes a reference")]
+fn has_no_services(services: &Option<ServicesReport>) -> bool {
+    services.as_ref().is_none_or(|services| services.count == 0)
 }
 
 /// One member or slot.
@@ -249,6 +261,12 @@ impl Operator {
         for blocked in &outlook.conditions {
             conditions.entry(blocked.address.clone()).or_default().push(ConditionReport::from(blocked));
         }
+        // The cluster state has a stop, also if the plan of the leader is not known here.
+        conditions.values_mut().for_each(|all| all.retain(|condition| condition.code != SERVICE_HARMED));
+        if let Some(harm) = cluster_state.and_then(|cluster_state| cluster_state.guard.stopped.clone()) {
+            let blocked = BlockedCondition { address: None, reason: Condition::ServiceHarmed(harm) };
+            conditions.entry(None).or_default().push(ConditionReport::from(&blocked));
+        }
         for node in unmanaged_nodes() {
             let reason = Condition::UnmanagedNode { node: node.id.clone(), ip: node.ip };
             conditions
@@ -320,6 +338,7 @@ impl Operator {
             conditions: conditions_of_no_member(conditions, &members, converged),
             members,
             unmanaged_nodes: unmanaged_nodes().map(node_report).collect(),
+            services: view.swarm.as_ref().ok().and_then(ServicesReport::from_swarm),
             resources: resources_of(view, spec),
             autoscaling: view.autoscaling(),
             load_balancers: view.inventory.as_ref().map(|seen| seen.load_balancers.clone()).unwrap_or_default(),
@@ -654,8 +673,13 @@ impl<'a> ReportInput<'a> {
         };
         // A member that is ready without an operation only waits for its turn. Of an unknown one nothing is known now.
         let says_more = state != MemberState::Unknown && (state != MemberState::Ready || operation.is_some());
+        let waits_for_service = |condition: &ConditionReport| {
+            drift.is_some() && condition.code == Condition::TasksUnknown { why: None }.code()
+        };
         let is_current = |condition: &&ConditionReport| {
-            says_more || condition.action_required && (state != MemberState::Ready || drift.is_some())
+            says_more
+                || waits_for_service(condition)
+                || condition.action_required && (state != MemberState::Ready || drift.is_some())
         };
         let conditions = self.conditions.get(&Some(address.clone())).into_iter().flatten().filter(is_current).cloned();
         let mut conditions: Vec<ConditionReport> = conditions.collect();

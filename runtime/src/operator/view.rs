@@ -63,7 +63,8 @@ impl ClusterView {
     /// Returns warnings that do not depend on a change of the revision.
     #[must_use]
     pub fn warnings(&self, spec: &Spec) -> Vec<String> {
-        self.overlay_warnings(spec).into_iter().chain(self.drain_warning(spec)).collect()
+        let of_services = self.swarm.iter().flat_map(super::swarm_services::service_warnings);
+        self.overlay_warnings(spec).into_iter().chain(self.drain_warning(spec)).chain(of_services).collect()
     }
 
     /// Returns a warning if operators have drained all nodes that `spec` keeps.
@@ -148,7 +149,7 @@ impl Operator {
                 }
                 specs = specs.scaled(&cluster_state.value);
             }
-            swarm = timeout(self.time_limit(), reached.context.swarm.nodes())
+            swarm = timeout(self.time_limit(), reached.context.swarm.nodes_with_tasks())
                 .await
                 .unwrap_or_else(|_| Err("the Swarm did not answer in time".to_owned()));
             let pools = timeout(self.time_limit(), reached.context.swarm.overlay_pools()).await;

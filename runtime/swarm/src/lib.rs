@@ -13,6 +13,7 @@ mod names;
 mod on_disk;
 mod raft_log;
 mod store;
+mod workload;
 
 pub use engine::{DEFAULT_SOCKET, Engine, EngineError, Refusal, SocketError, engine_socket};
 pub use identity::{EngineStorage, Identity};

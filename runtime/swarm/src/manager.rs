@@ -2,7 +2,7 @@
 //!
 //! If a node lacks a field, the whole list of nodes is an error.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{self, Read as _};
 use std::net::{IpAddr, SocketAddr};
@@ -11,18 +11,18 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bollard::models;
-use bollard::models::{LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInfo, TaskState};
-use bollard::query_parameters::{ListNodesOptions, ListTasksOptions};
+use bollard::models::{LocalNodeState, NodeSpec, NodeSpecAvailabilityEnum, NodeSpecRoleEnum, SwarmInfo};
+use bollard::query_parameters::ListNodesOptions;
 use kit_graph::{ClusterKey, KEY_BYTES, SecretText, Secrets};
 use kit_model::{
     Address, Admission, Availability, BootDocument, CaDigest, Call, Claim, ClusterState, ClusterUid, CommitResult,
     Generation, IpNet, JoinCredentials, LeaderDetector, Leadership, MEMBER_LABEL, ManagerStatus, Node, NodeId,
     NodeRole, NodeState, Outcome, Reachability, RevisionId, StateStore, StateVersion, StoreError, SwarmControl,
-    SwarmPin, SwarmView, Ticket, TicketKey, Versioned,
+    SwarmPin, SwarmView, Ticket, TicketKey, Versioned, Workload,
 };
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use x509_parser::pem::Pem;
 
 use crate::control;
@@ -30,6 +30,7 @@ use crate::engine::{CALL_TIMEOUT, Engine, EngineError, QUERY_TIMEOUT, is_no_lead
 use crate::local_engine::EngineService;
 use crate::names::{ADDRESS_LABEL, GENERATION_LABEL, InvalidUid, Names, UID_LABEL};
 use crate::store::{all_named, cluster_state, key, remove, revisions, secrets};
+use crate::workload::list_services;
 
 /// Maximum number of CA certificates of a Swarm that are used. There is one, and a second during a rotation. Each is part of every boot document.
 const MAX_CA_CERTIFICATES: usize = 4;
@@ -178,7 +179,11 @@ impl LeaderDetector for ManagerEngine {
 #[async_trait]
 impl SwarmControl for ManagerEngine {
     async fn nodes(&self) -> Result<SwarmView, String> {
-        list_nodes(&self.engine, &self.uid).await
+        list_nodes(&self.engine, &self.uid, false).await
+    }
+
+    async fn nodes_with_tasks(&self) -> Result<SwarmView, String> {
+        list_nodes(&self.engine, &self.uid, true).await
     }
 
     async fn overlay_pools(&self) -> Result<Vec<IpNet>, String> {
@@ -392,50 +397,28 @@ fn leadership_from_nodes(own: &str, managers: &[models::Node], uid: &ClusterUid)
     }
 }
 
-/// Returns all nodes with the number of their running tasks.
-async fn list_nodes(engine: &Engine, uid: &ClusterUid) -> Result<SwarmView, String> {
-    let to_error = |error: EngineError| error.to_string();
+/// Time for the list of services and tasks. It is shorter than that of a whole observation, so that repairs never depend on it.
+const TASKS_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Returns all nodes, and with `reads_tasks` all services.
+async fn list_nodes(engine: &Engine, uid: &ClusterUid, reads_tasks: bool) -> Result<SwarmView, String> {
     let every = None::<ListNodesOptions>;
-    let listed =
-        engine.send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await).await.map_err(to_error)?;
+    let listed = engine.send_request(CALL_TIMEOUT, async |docker| docker.list_nodes(every).await).await;
+    let listed = listed.map_err(|error| error.to_string())?;
+    let services = if reads_tasks { Some(timeout(TASKS_TIMEOUT, list_services(engine, &listed)).await) } else { None };
     let mut nodes = listed.into_iter().map(|node| node_of(node, uid)).collect::<Result<Vec<_>, _>>()?;
     nodes.sort_unstable_by(|one, other| one.id.cmp(&other.id));
-    let mut running = count_tasks(engine, &[("desired-state", vec!["running".to_owned()])]).await.map_err(to_error)?;
-    let draining: Vec<String> = nodes
-        .iter()
-        .filter(|node| node.availability == Availability::Drain && node.state != NodeState::Down)
-        .map(|node| node.id.to_string())
-        .collect();
-    // Tasks that are stopping. On other nodes, this list is only history.
-    if !draining.is_empty() {
-        let ending = [("desired-state", vec!["shutdown".to_owned(), "remove".to_owned()]), ("node", draining)];
-        for (node, tasks) in count_tasks(engine, &ending).await.map_err(to_error)? {
-            *running.entry(node).or_default() += tasks;
+    let mut swarm = SwarmView { nodes, ..SwarmView::default() };
+    match services {
+        None => {}
+        Some(Ok(Ok(services))) => swarm.set_services(services.into()),
+        Some(Ok(Err(error))) => swarm.workload = Workload::Unreadable(error.to_string()),
+        Some(Err(_)) => {
+            let why = format!("Docker did not list them within {} s", TASKS_TIMEOUT.as_secs());
+            swarm.workload = Workload::Unreadable(why);
         }
     }
-    for node in &mut nodes {
-        // The tasks of a node that is down are unknown, and do not move.
-        if node.state != NodeState::Down {
-            node.running_tasks = running.get(node.id.as_str()).copied().unwrap_or(0);
-        }
-    }
-    Ok(SwarmView { nodes, ..SwarmView::default() })
-}
-
-/// Returns the number of running tasks by node.
-async fn count_tasks(engine: &Engine, filters: &[(&str, Vec<String>)]) -> Result<BTreeMap<String, u32>, EngineError> {
-    let filters: HashMap<String, Vec<String>> =
-        filters.iter().map(|(name, values)| ((*name).to_owned(), values.clone())).collect();
-    let options = ListTasksOptions { filters: Some(filters) };
-    let tasks = engine.send_request(CALL_TIMEOUT, async |docker| docker.list_tasks(Some(options)).await).await?;
-    let mut counted = BTreeMap::new();
-    for task in tasks {
-        let state = task.status.and_then(|status| status.state);
-        if let (Some(node), Some(TaskState::STARTING | TaskState::RUNNING)) = (task.node_id, state) {
-            *counted.entry(node).or_default() += 1;
-        }
-    }
-    Ok(counted)
+    Ok(swarm)
 }
 
 /// Maximum length of a member's address in a node's label, in bytes.
@@ -627,23 +610,29 @@ mod tests {
       {"ID":"d","Version":{"Index":40},"Spec":{"Role":"worker","Availability":"active"},"Status":{"State":"down"}}
     ]"#;
 
-    fn tasks(of: &[(&str, &str)]) -> Reply {
+    fn tasks(of: &[(&str, &str, &str)]) -> Reply {
         let tasks: Vec<_> = of
             .iter()
-            .map(|(node, state)| serde_json::json!({ "NodeID": node, "Status": { "State": state } }))
+            .map(|(node, desired, state)| {
+                let status = serde_json::json!({ "State": state });
+                serde_json::json!({ "ServiceID": "s", "NodeID": node, "DesiredState": desired, "Status": status })
+            })
             .collect();
         reply(&serde_json::Value::from(tasks).to_string())
     }
 
     #[tokio::test]
     async fn lists_every_node_with_its_claim() {
-        let running = [("a", "running"), ("a", "starting"), ("a", "pending"), ("d", "running")];
-        let fake = FakeEngine::with_replies(vec![
-            reply(NODES),
-            tasks(&running),
-            tasks(&[("b", "running"), ("b", "shutdown"), ("b", "failed")]),
+        let tasks = tasks(&[
+            ("a", "running", "starting"),
+            ("a", "complete", "running"),
+            ("b", "shutdown", "running"),
+            ("b", "shutdown", "shutdown"),
+            ("b", "shutdown", "failed"),
+            ("d", "running", "running"),
         ]);
-        let seen = list_nodes(&fake.engine, &"u".into()).await.unwrap().nodes;
+        let fake = FakeEngine::with_replies(vec![reply(NODES), reply(r#"[{"ID":"s"}]"#), tasks]);
+        let seen = list_nodes(&fake.engine, &"u".into(), true).await.unwrap().nodes;
         assert_eq!(seen.iter().map(|node| node.id.as_str()).collect::<Vec<_>>(), ["a", "b", "c", "d"]);
         let [a, b, c, d] = seen.as_slice() else { panic!("four") };
         let m1 = Claim { address: "managers.m1".into(), generation: Generation(0) };
@@ -656,7 +645,16 @@ mod tests {
         assert_eq!((&c.claim, c.ip), (&None, Some("172.31.16.101".parse().unwrap())));
         assert!(c.is_unknown() && c.manager.is_some());
         assert_eq!((d.state, d.running_tasks, &d.claim), (NodeState::Down, 0, &None));
-        assert!(fake.asked()[2].contains("node"), "{:?}", fake.asked());
+    }
+
+    #[tokio::test]
+    async fn nodes_are_listed_without_tasks_or_despite_their_error() {
+        let fake = FakeEngine::with_replies(vec![reply(NODES)]);
+        assert_eq!(list_nodes(&fake.engine, &"u".into(), false).await.unwrap().workload, Workload::NotRead);
+        assert_eq!(fake.asked().len(), 1);
+        let fake = FakeEngine::with_replies(vec![reply(NODES), error_reply(500, "message too large")]);
+        let seen = list_nodes(&fake.engine, &"u".into(), true).await.unwrap();
+        assert!(seen.nodes.len() == 4 && matches!(seen.workload, Workload::Unreadable(_)), "{seen:?}");
     }
 
     /// Root on any worker sets its labels. A long address in the journal would leave no room for anything else.
@@ -676,7 +674,6 @@ mod tests {
     #[tokio::test]
     async fn incomplete_node_list_is_an_error() {
         let cut = |from: &str, to: &str| reply(&NODES.replacen(from, to, 1));
-        let none = || tasks(&[]);
         for answers in [
             vec![error_reply(503, "The swarm does not have a leader")],
             vec![cut(r#""Version":{"Index":20},"#, "")],
@@ -685,10 +682,8 @@ mod tests {
             vec![cut(r#""ID":"b","#, "")],
             vec![cut(r#""State":"ready""#, r#""State":"a new one""#)],
             vec![Reply::Incomplete],
-            vec![reply(NODES), error_reply(500, "no tasks")],
-            vec![reply(NODES), none(), Reply::Incomplete],
         ] {
-            list_nodes(&FakeEngine::with_replies(answers).engine, &"u".into()).await.unwrap_err();
+            list_nodes(&FakeEngine::with_replies(answers).engine, &"u".into(), true).await.unwrap_err();
         }
     }
 

@@ -217,6 +217,10 @@ impl<'s> Planner<'s> {
         if members.contains_key(other) {
             return self.is_waiting(other, operation);
         }
+        if operation.kind == OperationKind::Remove && !self.input.observed.member(other).has_healthy_voter() {
+            // The demotion of a voter that is down does not wait for its turn, and may be on its way.
+            return false;
+        }
         let priority = |address| self.priority(address).map(|priority| (priority, address));
         priority(&it.address).is_some_and(|own| priority(other).is_some_and(|priority| own < priority))
     }
@@ -287,8 +291,17 @@ impl<'s> Planner<'s> {
         self.may_disrupt(it)?;
         self.check_only_managers_vote()?;
         let revision = self.update_revision(it).unwrap_or(&self.input.spec.revision);
+        if self.next_state.state().intent(&it.address).is_none() {
+            self.join_wave(it)?;
+        }
         self.start(&it.address, OperationKind::Update, revision, 0)?;
         self.check_deregistered(it)?;
+        let operation = self.next_state.state().operations.get(&it.address);
+        let is_update = operation.is_some_and(|it| it.kind == OperationKind::Update && !it.stops_machine());
+        if is_update && !self.drain_for_update(it)? {
+            let tasks = it.ready_node().map_or(0, |node| node.running_tasks);
+            return Err(Condition::Draining { tasks, left_ms: it.group.drain_ms });
+        }
         self.note_stopped(it);
         self.transfer_leadership = Some(it.address.clone());
         Ok(())
@@ -301,6 +314,10 @@ impl<'s> Planner<'s> {
         let machine = it.observed.live().next().ok_or(Condition::PartialListing)?.id.clone();
         let operation = self.next_state.state().operations.get(address);
         if !operation.is_some_and(|operation| operation.pending_termination.contains(&machine)) {
+            // It was drained while other managers existed, and may be the only node for tasks now.
+            if self.undo_drain(it, "it is the only manager, and waits for an approval")? {
+                return Err(Condition::NeedsOutage);
+            }
             if let Some(other) = self.other_open(it) {
                 return Err(Condition::AnotherDisrupted { address: other.clone() });
             }

@@ -128,8 +128,12 @@ impl<'s> Planner<'s> {
         self.may_disrupt(it)?;
         self.check_failures(&it.address)?;
         let revision = self.update_revision(it)?;
+        self.join_wave(it)?;
         self.start(&it.address, OperationKind::Update, revision, 0)?;
         self.check_deregistered(it)?;
+        if !self.drain_for_update(it)? {
+            return Ok(());
+        }
         let machine = it.observed.live().next();
         machine.map_or(Ok(()), |machine| self.mark_and_terminate(it, machine, &self.update_reason(it, machine)))
     }
@@ -148,6 +152,7 @@ impl<'s> Planner<'s> {
     fn update_within_budget(&mut self, group: &'s GroupSpec, outdated: Vec<MemberContext<'s>>, unavailable: usize) {
         let mut unavailable = u32::try_from(unavailable).unwrap_or(u32::MAX);
         let allowed = group.max_unavailable.of(group.count);
+        let reported = self.blocked.len();
         for it in outdated {
             let address = &it.address;
             let revision = match self.update_revision(&it) {
@@ -162,6 +167,15 @@ impl<'s> Planner<'s> {
                 return self.wait(Some(address), Condition::Budget { unavailable, allowed });
             } else if let Err(condition) = self.check_failures(address) {
                 self.wait(Some(address), condition);
+            } else if let Err(condition) = self.join_wave(&it) {
+                // Another node may fit the budgets of services.
+                let is_own = matches!(condition, Condition::ServiceBudget { .. } | Condition::ServiceWouldEnd { .. });
+                if self.blocked.len() - reported < MAX_REPORTED_SLOTS {
+                    self.wait(Some(address), condition);
+                }
+                if !is_own {
+                    return;
+                }
             } else {
                 if let Err(condition) = self.start(address, OperationKind::Update, revision, RESERVED_OPERATIONS) {
                     return self.wait(Some(address), condition);
@@ -326,7 +340,10 @@ impl<'s> Planner<'s> {
     /// Number of machines that may be created for slots of `group`: removed machines count until they are gone, so that there are
     /// never more than the revision wants. `repeated` requests were counted before.
     fn free_slots(&self, group: &GroupSpec, repeated: usize) -> StepResult<usize> {
-        let Some(surplus) = self.surplus(group) else { return Ok(usize::MAX) };
+        let is_removed =
+            |address: &&Address| address.group() == group.name && self.input.spec.content_of(address).is_none();
+        let requested = || self.input.reconcile_state.unconfirmed().find(is_removed);
+        let Some(surplus) = self.surplus(group).or_else(requested) else { return Ok(usize::MAX) };
         let existing = self.input.group_sizes.get(group.name.as_str()).copied().unwrap_or(0);
         let creates = |step: &&kit_model::Step| matches!(step.action, kit_model::Action::CreateMachine(_));
         let planned = self.steps.iter().filter(creates).filter(|step| step.address.group() == group.name).count();

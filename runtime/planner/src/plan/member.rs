@@ -31,6 +31,9 @@ impl<'s> Planner<'s> {
             // A promoted worker that is down only raises the majority.
             self.check_no_vote(it)?;
         }
+        if self.leave_stopped_wave(it)? {
+            return Ok(());
+        }
         let operation = self.next_state.state().operation(&it.address);
         self.use_volume_approval(it, operation.as_ref());
         let pending = operation.iter().flat_map(|operation| &operation.pending_termination);
@@ -401,8 +404,7 @@ impl<'s> Planner<'s> {
         }
         let health = it.observed.assess(it.group.role, it.has_volume()).node;
         if votes || health == NodeHealth::NotPromoted {
-            // A recovery takes a removed manager with this order for one without a vote.
-            self.use_rejoin_order(it, operation);
+            self.forget_removal(it, operation);
         }
         match (health, node) {
             (NodeHealth::NotNeeded, _) => return self.finish_operation(it, operation, machine, None),
@@ -464,6 +466,17 @@ impl<'s> Planner<'s> {
                 self.count_failure(it, operation, &why, Some(machine))
             }
             None => self.reboot(it, machine, has_reported),
+        }
+    }
+
+    /// Clears what an earlier removal has recorded for a manager that gets its vote back. If it is removed again, a recovery would take
+    /// that as proof of its demotion.
+    fn forget_removal(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
+        self.use_rejoin_order(it, operation);
+        if operation.is_some_and(|operation| operation.kind == OperationKind::Remove)
+            && let Ok(operation) = self.next_state.operation(&it.address)
+        {
+            operation.kind = OperationKind::Repair;
         }
     }
 
@@ -610,6 +623,7 @@ impl<'s> Planner<'s> {
         }
         if operation.kind == OperationKind::Update {
             self.check_registered(it, machine)?;
+            self.check_tasks_returned(it)?;
         }
         if input.state.operations.contains_key(address) {
             self.end(address);
@@ -671,7 +685,7 @@ impl<'s> Planner<'s> {
         Ok(true)
     }
 
-    /// Replaces the former machine in an update. A worker is drained first.
+    /// Replaces the former machine in an update. Its node is drained first.
     fn continue_update(&mut self, it: &MemberContext<'s>, machine: &Machine, node: Option<&Node>) -> StepResult {
         let input = self.input;
         if it.is_manager() {
@@ -679,17 +693,34 @@ impl<'s> Planner<'s> {
                 return Err(self.replace_leader(it));
             }
             if node.is_some_and(Node::is_healthy_voter) { self.may_disrupt(it) } else { self.may_repair(it) }?;
-            self.check_deregistered(it)?;
-            return self.mark_and_terminate(it, machine, &self.update_reason(it, machine));
+        } else {
+            self.may_stop(it)?;
         }
-        self.may_stop(it)?;
         self.check_deregistered(it)?;
-        if let Some(node) = node.filter(|node| node.state == NodeState::Ready)
-            && !self.drain(&it.address, node, it.group.drain_ms)?
-        {
+        if !self.drain_for_update(it)? {
             return Ok(());
         }
         self.mark_and_terminate(it, machine, &self.update_reason(it, machine))
+    }
+
+    /// Drains the node of an update. Returns true once its tasks run elsewhere, or at once if it has none to move.
+    pub(super) fn drain_for_update(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
+        let input = self.input;
+        let Some(node) = it.ready_node() else { return Ok(true) };
+        input.services()?;
+        let operation = self.next_state.state().operations.get(&it.address);
+        let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
+        if it.is_manager() && !is_draining && !input.swarm.workload.has_tasks_on(&node.id) {
+            return Ok(true);
+        }
+        if node.availability != Availability::Drain {
+            self.confirm_wave(it, node)?;
+        }
+        if !self.drain(&it.address, node, it.group.drain_ms)? {
+            return Ok(false);
+        }
+        self.check_tasks_moved(&it.address, node, it.group)?;
+        Ok(true)
     }
 
     /// Drains a node before its machine is terminated. Returns true once its tasks have moved, or the time is over.
@@ -697,11 +728,13 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let left_ms = input.timer(drain_ms, input.reconcile_state.draining_for(node, input.now));
         if node.availability == Availability::Drain {
-            let is_draining = node.running_tasks > 0 && left_ms > 0;
-            return if is_draining {
-                Err(Condition::Draining { tasks: node.running_tasks, left_ms })
-            } else {
-                Ok(true)
+            if left_ms == 0 {
+                return Ok(true);
+            }
+            input.services()?;
+            return match node.running_tasks {
+                0 => Ok(true),
+                tasks => Err(Condition::Draining { tasks, left_ms }),
             };
         }
         // The former availability is restored if the node stays.

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Amount, Condition, ContentHash, GroupSpec, Machine, MachineState, Node, NodeRole, NodeState,
-    OperationKind, Role,
+    Action, Address, Amount, Availability, Condition, ContentHash, GroupSpec, Machine, MachineState, NodeRole,
+    NodeState, OperationKind, Role, SERVICE_TIMEOUT_MS,
 };
 
 use super::{MemberContext, Planner, StepResult};
@@ -303,13 +303,26 @@ impl<'s> Planner<'s> {
             return Err(Condition::NodeUnknown { node: node.id.clone() });
         }
         self.check_deregistered(it)?;
-        let is_busy = |node: &&&Node| node.state == NodeState::Ready && node.running_tasks > 0;
-        let group = self.removed_group(it.address.group()).unwrap_or(it.group);
-        let drain_ms = if group.role == Role::Worker { group.drain_ms } else { DRAIN_MS };
-        if let Some(node) = it.observed.nodes.iter().find(is_busy)
-            && !self.drain(&it.address, node, drain_ms)?
-        {
+        if self.leave_stopped_wave(it)? {
             return Ok(());
+        }
+        let group = self.removed_group(it.address.group()).unwrap_or(it.group);
+        let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
+        for node in it.observed.nodes.iter().filter(|node| node.state == NodeState::Ready) {
+            if !is_terminating {
+                self.input.services()?;
+            }
+            if node.running_tasks > 0 {
+                if !is_draining && !is_terminating && node.availability != Availability::Drain {
+                    self.join_wave(it)?;
+                }
+                if !self.drain(&it.address, node, group.drain_ms)? {
+                    return Ok(());
+                }
+            }
+            if is_draining && !is_terminating {
+                self.check_tasks_moved(&it.address, node, group)?;
+            }
         }
         for machine in live {
             let result = match machine.state {
@@ -333,6 +346,7 @@ fn group_without_spec() -> GroupSpec {
         members: Vec::new(),
         max_unavailable: Amount::Count(0),
         drain_ms: DRAIN_MS,
+        service_timeout_ms: SERVICE_TIMEOUT_MS,
         grace_ms: 0,
         start_timeout_ms: None,
         labels: BTreeMap::new(),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use kit_model::{
     Address, Approval, Batch, ClusterState, Condition, Failures, Generation, MAX_STATE_BYTES, Operation, OperationKind,
-    Policy, RevisionId, Scaling, ServiceMember, Spec, StoppedUpdate,
+    Policy, RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, Spec, StoppedUpdate,
 };
 
 /// Size up to which changes of workers may fill the cluster state. The rest holds the operations, failures and tickets of three managers.
@@ -28,6 +28,8 @@ const RESERVED_OPERATION_BYTES: usize = OPERATION_BYTES / 3;
 const BATCH_BYTES: usize = 320;
 /// Maximum size of one range of slots in a batch.
 const RANGE_BYTES: usize = 14;
+/// Maximum size of the record of one broken service.
+const EXCUSED_BYTES: usize = 16;
 
 /// Space for the failures and stopped updates of all workers. A member whose failure could not be recorded is not replaced.
 const FAILURE_BYTES: usize = 3 << 10;
@@ -240,6 +242,25 @@ impl<'a> StateUpdate<'a> {
         let why = self.state.failures.get(address).map(|failures| failures.last.clone()).unwrap_or_default();
         let stopped = StoppedUpdate { revision: self.state.revision.clone(), because: address.clone(), why };
         self.state.stopped_updates.entry(group.to_owned()).or_insert(stopped);
+    }
+
+    /// Replaces the record of the Swarm's services, if there is space for it.
+    pub(crate) fn set_guard(&mut self, guard: ServiceGuard) -> Result<(), Condition> {
+        let added = guard.excused.len().saturating_sub(self.state.guard.excused.len());
+        if added > 0 {
+            self.reserve(added * EXCUSED_BYTES, 0)?;
+        }
+        self.state.guard = guard;
+        Ok(())
+    }
+
+    pub(crate) fn forget_guard(&mut self) {
+        self.state.guard = ServiceGuard::default();
+    }
+
+    /// Stops all voluntary disruptions.
+    pub(crate) fn stop_disruptions(&mut self, harm: ServiceHarm) {
+        self.state.guard.stopped.get_or_insert(harm);
     }
 
     /// Removes all approvals for `address`, but not its order.

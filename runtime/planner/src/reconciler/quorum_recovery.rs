@@ -16,7 +16,7 @@ use super::{ControllerRole, Reconciler, report};
 use crate::lease_guard::LeaseGuard;
 use crate::observed::ObservedState;
 use crate::quorum::majority;
-use crate::reconcile_state::RetryTracker;
+use crate::reconcile_state::{RetryTracker, evidence_ms};
 use crate::repair::{self, LostMachine, RepairStep};
 
 /// Number of turns by which a recovery waits longer while managers that join or leave would be enough for a majority.
@@ -104,10 +104,10 @@ impl QuorumLoss {
         listing_ms.min(self.followed_ms.map_or(u64::MAX, |since_ms| since_ms.saturating_add(policy.takeover_ms)))
     }
 
-    fn note_absent(&mut self, managers: &[Address], inventory: &Inventory) {
+    fn note_absent(&mut self, managers: &[Address], inventory: &Inventory, now: Now) {
         let before = std::mem::take(&mut self.absent_ms);
         for address in managers.iter().filter(|address| inventory.machines_of(address).next().is_none()) {
-            let since = before.get(address).copied().unwrap_or(inventory.at.boot_ms);
+            let since = before.get(address).copied().unwrap_or(evidence_ms(inventory, now));
             self.absent_ms.insert(address.clone(), since);
         }
     }
@@ -178,7 +178,7 @@ impl Reconciler {
         };
         let spec = self.specs.with_removed_voters(&state, &inventory, self.last.swarm.as_deref()).unwrap_or(spec);
         let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
-        self.quorum_loss.note_absent(managers, &inventory);
+        self.quorum_loss.note_absent(managers, &inventory, now);
         // Only the last leader knows if a manager that is being removed still votes.
         let turn = [true, false]
             .into_iter()
@@ -225,7 +225,7 @@ impl Reconciler {
             turn += managers.len();
         }
         // Two complete listings that far apart prove the loss.
-        let short_ms = *self.quorum_loss.short_ms.get_or_insert(inventory.at.boot_ms);
+        let short_ms = *self.quorum_loss.short_ms.get_or_insert(evidence_ms(&inventory, now));
         let proven_ms =
             short_ms.max(self.quorum_loss.no_leader_ms.unwrap_or(0)).saturating_add(self.policy.recovery_after_ms);
         let turn_ms = proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64));

@@ -9,12 +9,13 @@ use std::sync::Arc;
 use kit_graph::{Instance, Properties, Value};
 use kit_model::{
     Action, Address, Amount, Approval, Attachment, Availability, Batch, BootId, BootReport, BootStage, Claim,
-    ClusterState, ClusterUid, ContentHash, ControllerIdentity, Epoch, Failures, Generation, GroupSpec, HostProblem,
-    HostWork, Inventory, LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId, MachineState,
-    ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation, OperationKind,
-    OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, ServiceMember, ServiceReport, ServiceScripts,
-    ServiceSpec, ServiceStage, SnapshotPolicy, Spec, StoppedUpdate, SwarmView, Token, UnmanagedResource, Volume,
-    VolumeId, VolumeState,
+    ClusterState, ClusterUid, ContentHash, ControllerIdentity, DrainHazard, Epoch, Failures, Generation, GroupSpec,
+    HostProblem, HostWork, Inventory, LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId,
+    MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation,
+    OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, ServiceHarm, ServiceMember,
+    ServiceMode, ServiceReport, ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage, SnapshotPolicy, Spec,
+    StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
+    Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -73,6 +74,7 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         members,
         max_unavailable: Amount::Percent(25),
         drain_ms: 300_000,
+        service_timeout_ms: 300_000,
         grace_ms: if role == Role::Manager { 60_000 } else { 300_000 },
         start_timeout_ms: None,
         labels: BTreeMap::new(),
@@ -201,7 +203,7 @@ impl TestCluster {
         Self {
             specs: BTreeMap::from([("A".to_owned(), first)]),
             inventory: Inventory { complete: true, strong: true, ..Inventory::default() },
-            swarm: SwarmView::default(),
+            swarm: SwarmView { workload: Workload::Services(Arc::default()), ..SwarmView::default() },
             state,
             me: ControllerIdentity {
                 member: Address::from("managers.m1"),
@@ -266,6 +268,37 @@ impl TestCluster {
         machine_request(&self.state.uid, spec, &address, generation, token).expect("a slot of the group").hash
     }
 
+    /// Adds a service: its name, `global`, `job` or its replicas, then tasks such as `running@workers.1` or `unplaced`, and options.
+    fn add_swarm_service(&mut self, words: &[&str]) {
+        let mode = match words[1] {
+            "global" => ServiceMode::Global,
+            "job" => ServiceMode::Job,
+            replicas => ServiceMode::Replicated(replicas.parse().expect("a number of replicas")),
+        };
+        let mut service = SwarmService::new(words[0], mode);
+        for word in &words[2..] {
+            let (word, value) = word.split_once(['@', '=']).unwrap_or((word, ""));
+            let mut node = || self.node(&Address::from(value)).id.clone();
+            let mut task = |state, node, error: Option<&str>| {
+                service.tasks.push(Task { node, state, error: error.map(str::to_owned) });
+            };
+            match word {
+                "running" => task(TaskState::Running, Some(node()), None),
+                "starting" => task(TaskState::Starting, Some(node()), None),
+                "restarting" => task(TaskState::Restarting, Some(node()), None),
+                "failed" => task(TaskState::Failed, Some(node()), Some("No such image")),
+                "unplaced" => task(TaskState::Unplaced, None, Some("no suitable node")),
+                "fits" => drop(service.eligible.get_or_insert_default().insert(node())),
+                "requires" => service.required_keys.push(value.to_owned()),
+                "budget" => service.budget_label = Some(value.to_owned()),
+                "max-attempts" => service.hazard = Some(DrainHazard::RestartLimit),
+                other => panic!("unknown word \"{other}\" of a service"),
+            }
+        }
+        let Workload::Services(others) = &self.swarm.workload else { panic!("the tasks are unreadable") };
+        self.swarm.set_services(others.iter().cloned().chain([service]).collect());
+    }
+
     /// Applies one line.
     pub fn apply(&mut self, line: &str) {
         let words: Vec<&str> = line.split_whitespace().collect();
@@ -306,6 +339,14 @@ impl TestCluster {
                 if let Some(name) = after("renamed") {
                     let workers = made.groups.remove("workers").expect("the workers");
                     made.groups.insert(name.to_owned(), GroupSpec { name: name.to_owned(), ..workers });
+                }
+                if has("all-at-once") {
+                    made.groups.get_mut("workers").expect("the workers").max_unavailable = Amount::Percent(100);
+                }
+                if has("same-managers") {
+                    let former = &self.specs["A"];
+                    made.members.clone_from(&former.members);
+                    made.groups.insert("managers".to_owned(), former.groups["managers"].clone());
                 }
                 if has("no-tasks") {
                     made.groups.get_mut("managers").expect("the managers").tasks = false;
@@ -588,6 +629,14 @@ impl TestCluster {
                 let next = kit_planner::commit_revision(&self.state, &committed.revision, committed, new, &|_, _| true);
                 self.state = next.expect("an allowed change");
             }
+            "swarm-service" => self.add_swarm_service(&words[1..]),
+            "tasks-unreadable" => self.swarm.workload = Workload::Unreadable("timeout".to_owned()),
+            "excused" => self.state.guard.excuse(words[1], words[2].parse().expect("a number of tasks")),
+            "may-end" => self.state.guard.may_end = true,
+            "harmed" => {
+                let shortage = ServiceShortage { service: "web".to_owned(), running: 1, wanted: 2, why: None };
+                self.state.guard.stopped = Some(ServiceHarm { address: address(1), shortage });
+            }
             "paused" => self.state.paused = Some(words[1..].join(" ")),
             "destroying" => {
                 self.state.destroying = true;
@@ -824,6 +873,12 @@ fn changes(text: &mut String, before: &ClusterState, after: &ClusterState) {
         if before.last_good.get(group) != Some(revision) {
             let _ = writeln!(text, "  {group}: {revision} is good");
         }
+    }
+    if before.guard.excused != after.guard.excused {
+        let _ = writeln!(text, "  excused services: {}", after.guard.excused.len());
+    }
+    if let Some(harm) = after.guard.stopped.as_ref().filter(|_| before.guard.stopped.is_none()) {
+        let _ = writeln!(text, "  disruptions stopped by {}", harm.address);
     }
     if before.approvals != after.approvals {
         let _ = writeln!(text, "  approvals: {}", after.approvals.len());

@@ -53,21 +53,28 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(),
     Ok(())
 }
 
-/// Checks that a worker was drained before an update or its removal.
+/// Checks that a node was drained before an update or its removal.
 fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -> Result<(), String> {
     let address = &sent.call.address;
     let operation = input.history.state.as_ref().and_then(|state| state.operations.get(address));
     if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove)) {
         return Ok(());
     }
-    let Some(node) = input.cloud.node_on(machine) else { return Ok(()) };
-    // Managers are not drained, also after a person demoted one.
+    let Some(mut node) = input.cloud.node_on(machine) else { return Ok(()) };
     let managers = input.planned_spec().and_then(|spec| spec.manager_group());
-    if managers.is_some_and(|group| group.members.contains(address)) {
-        return Ok(());
+    let is_manager = managers.is_some_and(|group| group.members.contains(address));
+    match &input.history.tasks {
+        // A manager without tasks is not drained, and may get one while the request is on its way.
+        Some(_) if is_manager && !view_of(input, sent).swarm.iter().any(|it| it.workload.has_tasks_on(&node.id)) => {
+            return Ok(());
+        }
+        Some(tasks) => node.tasks = tasks.get(&node.id).copied().unwrap_or(0),
+        // Without services, the tasks of the simulated cloud only make the drains of workers last.
+        None if is_manager || node.votes => return Ok(()),
+        None => {}
     }
     // A worker that claims another identity may lose its tasks.
-    if !node.healthy || node.impersonates || node.votes || node.tasks == 0 {
+    if !node.healthy || node.impersonates || node.tasks == 0 {
         return Ok(());
     }
     // A node that the Swarm reported as down may return while the request is on its way, and a new one may join.

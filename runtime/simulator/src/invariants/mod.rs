@@ -95,6 +95,7 @@ invariants! {
     "I23" "Swarm state erased or a volume retired without an order" discard::i23;
     "I24" "a promised repair that does not start in time, or a healthy status of a cluster that is not" i24;
     "I25" "the repair of a manager waits for workers" quorum::i25;
+    "I26" "a drain by Kit that takes more tasks of a service than its budget" i26;
     "I27" "a worker that Kit made a voter" quorum::i27;
     "I28" "a stateful service split in two, or stopped by Kit" services::i28;
 }
@@ -121,6 +122,14 @@ pub(crate) fn check(input: &CheckInput<'_>) -> Vec<InvariantViolation> {
 fn i24(input: &CheckInput<'_>) -> Result<(), String> {
     match input.event {
         Event::FalseStatus(what) => Err(what.to_owned()),
+        _ => Ok(()),
+    }
+}
+
+/// `simulation/scheduler.rs` counts the tasks that each drain takes.
+fn i26(input: &CheckInput<'_>) -> Result<(), String> {
+    match input.event {
+        Event::BudgetExceeded(what) => Err(what.to_owned()),
         _ => Ok(()),
     }
 }

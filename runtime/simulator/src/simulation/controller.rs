@@ -102,6 +102,8 @@ pub(super) struct Running {
     /// Number of requests without an answer.
     pub(super) in_flight: usize,
     pub(super) polling: Polling,
+    /// True if the last observation asked for the tasks of services.
+    pub(super) reads_tasks: bool,
 }
 
 impl Running {
@@ -115,6 +117,7 @@ impl Running {
             in_flight: 0,
             nodes: None,
             polling: Polling::default(),
+            reads_tasks: false,
         }
     }
 

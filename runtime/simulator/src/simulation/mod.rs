@@ -8,6 +8,7 @@ mod idle;
 mod operator;
 mod queue;
 mod requests;
+mod scheduler;
 mod status;
 mod tracker;
 
@@ -31,6 +32,7 @@ use controller::{Controller, StateVolume};
 use hosts::{Hosts, use_host_settings};
 use operator::Operator;
 use queue::Queue;
+use scheduler::Scheduler;
 use status::StatusWatch;
 use tracker::Tracker;
 
@@ -102,6 +104,8 @@ enum Task {
     Operator {
         check: u64,
     },
+    /// Docker starts and stops the tasks of services.
+    ScheduleTasks,
     /// Ends the minimum duration of a run.
     Continue,
 }
@@ -136,6 +140,7 @@ pub(crate) struct Simulation {
     history: History,
     tracker: Tracker,
     watch: StatusWatch,
+    scheduler: Scheduler,
     /// None in a cloud.
     hosts: Option<Hosts>,
     pub(crate) violation: Option<InvariantViolation>,
@@ -186,6 +191,7 @@ impl Simulation {
             history,
             tracker: Tracker::default(),
             watch: StatusWatch::default(),
+            scheduler: Scheduler::default(),
             violation: None,
             also_broken: Vec::new(),
             timeline,
@@ -360,6 +366,7 @@ impl Simulation {
             Task::StartFault(index) => self.start_fault(index),
             Task::EndFault(index) => self.end_fault(index),
             Task::Operator { check } => self.operate(check),
+            Task::ScheduleTasks => self.schedule_tasks(),
             Task::Execute { sent, process, timeout_ms } => self.execute_call(*sent, process, timeout_ms),
             Task::Write { member, process, id, base, state, started_ms } => {
                 self.execute_write(member, process, id, base, &state, started_ms);

@@ -65,6 +65,8 @@ pub(super) struct Operator {
     is_recovering: bool,
     /// Last cluster state with the only manager's machine as pending termination.
     outage: Option<Box<ClusterState>>,
+    /// Promoted worker on which Docker is being restarted.
+    stopped_engine: Option<Address>,
     calls: u64,
     retries: RetryTracker,
     /// Number of scheduled checks. Only the last one is executed.
@@ -84,6 +86,7 @@ impl Operator {
             leaderless: 0,
             is_recovering: false,
             outage: None,
+            stopped_engine: None,
             calls: 0,
             retries: RetryTracker::default(),
             checks: 0,
@@ -319,6 +322,9 @@ impl Simulation {
     /// Resumes what has needed an operator for several checks.
     fn solve_problems(&mut self) {
         let is_over = self.at_ms >= self.faults_over_ms;
+        let image = |spec: &Spec| spec.manager_group().map(|group| group.content.clone());
+        let is_harmful = self.cluster.stack().iter().any(|service| service.fails_on_new_machines)
+            && image(&self.operator.wanted) != image(self.cluster.spec());
         let problem = |blocked: &BlockedCondition| {
             let again = ResumeOptions { address: blocked.address.clone(), ..ResumeOptions::default() };
             match &blocked.reason {
@@ -326,13 +332,18 @@ impl Simulation {
                 Condition::VolumeDeleted { .. } | Condition::NewNode { .. } => {
                     Some(ResumeOptions { replace_volume: true, ..again })
                 }
-                Condition::NeedsOutage => Some(ResumeOptions { outage: true, ..again }),
+                Condition::NeedsOutage | Condition::ServiceWouldEnd { .. } => {
+                    Some(ResumeOptions { outage: true, ..again })
+                }
                 Condition::PausedAfterFailures { failures: 0, .. } | Condition::StateFull { .. } if is_over => {
                     Some(ResumeOptions::default())
                 }
                 Condition::PausedAfterFailures { .. } if is_over => Some(again),
                 Condition::UpdateStopped { because, .. } if is_over => {
                     Some(ResumeOptions { address: Some(because.clone()), ..ResumeOptions::default() })
+                }
+                Condition::ServiceHarmed(harm) if is_over && !is_harmful => {
+                    Some(ResumeOptions { address: Some(harm.address.clone()), ..ResumeOptions::default() })
                 }
                 Condition::Paused { .. } if is_over => Some(ResumeOptions::default()),
                 _ => None,
@@ -341,7 +352,11 @@ impl Simulation {
         let problems: BTreeSet<ResumeOptions> = self.blocked().iter().filter_map(problem).collect();
         let is_held = |blocked: &&BlockedCondition| matches!(blocked.reason, Condition::MassFailure { .. });
         let member = self.blocked().iter().filter(is_held).find_map(|blocked| blocked.address.clone());
+        let has_stopped = self.blocked().iter().any(|blocked| matches!(blocked.reason, Condition::ServiceHarmed(_)));
         let operator = &mut self.operator;
+        if has_stopped && is_harmful && operator.changes.is_empty() {
+            operator.change(|edition| edition.image = 0);
+        }
         if self.at_ms >= self.faults_over_ms + MASS_FAILURE_PATIENCE_MS && operator.changes.is_empty() {
             operator.changes.extend(member.map(|member| Change::Order(member, None)));
         }
@@ -359,9 +374,17 @@ impl Simulation {
 
     /// Demotes a promoted worker that has been the Swarm leader for several checks. It has no controller.
     fn demote_leading_worker(&mut self) {
+        if let Some(worker) = self.operator.stopped_engine.take() {
+            let _may_be_gone = self.cloud.start_engine(&worker, self.at_ms);
+        }
         let waited_ms = self.at_ms.saturating_sub(self.cloud.elected_ms());
         let Some(worker) = self.cloud.leader().filter(|leader| self.history.promoted.contains(leader)) else { return };
-        if waited_ms >= u64::from(CHECKS_BEFORE_ACTING) * WATCH_EVERY_MS {
+        let patience_ms = u64::from(CHECKS_BEFORE_ACTING) * WATCH_EVERY_MS;
+        if waited_ms >= 3 * patience_ms && self.cloud.stop_engine(&worker, self.at_ms).is_ok() {
+            // Docker refuses the demotion while the quorum needs its vote.
+            self.log(TimelineActor::Operator, "restart", Some(&worker), || "restarts Docker".to_owned());
+            self.operator.stopped_engine = Some(worker);
+        } else if waited_ms >= patience_ms {
             self.change_by_hand(&worker, NodeChange::Demote);
             self.log(TimelineActor::Operator, "demote", Some(&worker), || "runs `docker node demote`".to_owned());
         }

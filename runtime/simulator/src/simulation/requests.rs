@@ -41,9 +41,10 @@ impl Simulation {
     /// Executes an effect of a controller.
     pub(super) fn perform(&mut self, member: &Address, process: u64, effect: Effect) {
         match effect {
-            Effect::Observe { id, full } => {
+            Effect::Observe { id, full, tasks } => {
                 self.begin_observation(member);
-                let Some(controller) = self.controllers.get(member) else { return };
+                let Some(controller) = self.controllers.get_mut(member) else { return };
+                controller.running.iter_mut().for_each(|running| running.reads_tasks = tasks);
                 let seen = Box::new(Observation {
                     begun: controller.clocks.now(self.at_ms),
                     leadership: Leadership::Unknown(String::new()),
@@ -141,7 +142,11 @@ impl Simulation {
                 Some((Part::Swarm, LOCAL_MS))
             }
             Part::Swarm => {
-                seen.swarm = Some(self.cloud.nodes(&member, at_ms).map(Arc::new));
+                let running = self.controllers.get(&member).and_then(|controller| controller.running.as_ref());
+                let reads_tasks = running.is_some_and(|running| running.reads_tasks);
+                let mut swarm = self.cloud.nodes(&member, at_ms);
+                swarm.iter_mut().for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
+                seen.swarm = Some(swarm.map(Arc::new));
                 seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
                 self.order_services(&seen);
                 self.falsify_reports(&mut seen);

@@ -335,7 +335,8 @@ impl Simulation {
 
     /// Records that Kit disrupts a manager.
     pub(super) fn note_disruption(&mut self, address: &Address, what: &'static str) {
-        self.history.disruptions.insert(address.clone(), Disruption { what, was_down: false, ended_ms: None });
+        let was_down = !self.cloud.voters().iter().any(|voter| voter.healthy && voter.address == *address);
+        self.history.disruptions.insert(address.clone(), Disruption { what, was_down, ended_ms: None });
     }
 
     /// Counts identical requests that succeeded without an effect.
@@ -442,6 +443,9 @@ impl Simulation {
         if let Some(address) = state.operations.keys().next() {
             return Some(format!("{address} has an open operation"));
         }
+        if let Some(service) = self.scheduler.starting_service() {
+            return Some(format!("a task of service {service} is starting"));
+        }
         if let Some(batch) = state.batches.first() {
             return Some(format!("{} has an open batch", batch.group));
         }
@@ -503,6 +507,7 @@ impl Simulation {
             lines: self.timeline.into_lines(),
             steps: self.steps,
             totals,
+            outages: self.scheduler.into_outages(),
         }
     }
 }

@@ -188,6 +188,7 @@ pub fn spec(world: &World) -> Spec {
             members: vec![member.address.clone()],
             max_unavailable: Amount::Count(1),
             drain_ms: 0,
+            service_timeout_ms: 0,
             grace_ms: 0,
             start_timeout_ms: None,
             labels: BTreeMap::new(),

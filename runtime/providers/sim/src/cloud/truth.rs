@@ -45,6 +45,8 @@ pub struct SimNode {
     pub impersonates: bool,
     /// True if it votes.
     pub votes: bool,
+    /// True if its Docker Engine runs.
+    pub runs: bool,
     /// True if the leader can reach it.
     pub healthy: bool,
     /// True if it accepts tasks.
@@ -240,6 +242,7 @@ impl SimCloud {
             machine: entry.machine.map(|key| self.machine_id(key)),
             impersonates: entry.false_claim.is_some(),
             votes: swarm.voters.contains(&key),
+            runs: island.is_some(),
             healthy: island == Some(swarm.home),
             availability: entry.availability,
             availability_ms: entry.availability_ms,

@@ -1,8 +1,10 @@
 //! The Swarm's API: leadership, nodes, and changes to nodes.
 
+use std::sync::Arc;
+
 use kit_model::{
     Action, Address, Availability, BootReport, CallError, ErrorClass, Leadership, ManagerStatus, Node, NodeId,
-    NodeRole, NodeState, Reachability, SwarmView,
+    NodeRole, NodeState, Reachability, SwarmView, Workload,
 };
 
 use super::Entry;
@@ -42,10 +44,12 @@ impl SimCloud {
     }
 
     /// Returns the leader's list of nodes.
-    pub(crate) fn true_nodes(&self) -> SwarmView {
+    #[must_use]
+    pub fn true_nodes(&self) -> SwarmView {
         let Some(swarm) = &self.swarm else { return SwarmView::default() };
         let nodes = swarm.entries.iter().map(|(node, entry)| self.node_of(*node, entry)).collect();
-        SwarmView { nodes, ..SwarmView::default() }
+        // Its tasks belong to no service.
+        SwarmView { nodes, workload: Workload::Services(Arc::default()), ..SwarmView::default() }
     }
 
     /// Calls `note` with each time at which the leadership or the list of nodes changes by itself.

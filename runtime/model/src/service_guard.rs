@@ -1,0 +1,85 @@
+//! The part of the cluster state with which any leader can tell whether an update harms a service.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::identity::{Address, ContentHash};
+
+/// Maximum number of services that are recorded as broken. Each has 13 bytes. An update waits for further ones, and then stops.
+const MAX_EXCUSED: usize = 100;
+
+/// Length of the hash that stands for the name of a service.
+const KEY_CHARS: usize = 8;
+
+/// Record of the running update or scale-down. Its size depends on neither nodes nor healthy services.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServiceGuard {
+    /// Number of tasks that each service may lack, because it did before the current wave. The keys are hashes of names.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub excused: BTreeMap<String, u32>,
+    /// True if an operator has allowed drains that may end a service for good. It lasts until the cluster is up to date.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_end: bool,
+    /// The harm that has stopped all voluntary disruptions. A resume or a new revision continues them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stopped: Option<ServiceHarm>,
+}
+
+/// Service that did not recover in time.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceHarm {
+    /// Member or slot whose drain or update was waiting for it.
+    pub address: Address,
+    /// Its state at the end of that time.
+    pub shortage: ServiceShortage,
+}
+
+/// Service that lacks tasks, or whose tasks fail.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ServiceShortage {
+    /// Name of the service.
+    pub service: String,
+    /// Tasks that run, healthy, on a ready node.
+    pub running: u32,
+    /// Tasks that it should have.
+    pub wanted: u32,
+    /// Docker's reason. `None` while tasks only need time to start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub why: Option<String>,
+}
+
+impl ServiceGuard {
+    /// True if it records nothing.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the number of tasks that a service may lack. `None` if it was healthy before the wave.
+    #[must_use]
+    pub fn excused(&self, service: &str) -> Option<u32> {
+        if self.excused.is_empty() { None } else { self.excused.get(&key_of(service)).copied() }
+    }
+
+    /// Records that a service may lack `tasks`, if there is space for it.
+    pub fn excuse(&mut self, service: &str, tasks: u32) {
+        let key = key_of(service);
+        if self.excused.len() < MAX_EXCUSED || self.excused.contains_key(&key) {
+            self.excused.insert(key, tasks);
+        }
+    }
+}
+
+fn key_of(service: &str) -> String {
+    ContentHash::of(&[service.as_bytes()]).as_str().chars().rev().take(KEY_CHARS).collect()
+}
+
+impl fmt::Display for ServiceShortage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "service {} has {} of {} tasks", self.service, self.running, self.wanted)?;
+        self.why.as_ref().map_or(Ok(()), |why| write!(f, " ({why})"))
+    }
+}

@@ -1,0 +1,199 @@
+//! Services of the Swarm and their tasks. Kit deploys none of them: it reads them so that its updates keep them up.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use kit_graph::parse_percent;
+use serde::{Deserialize, Serialize};
+
+use crate::identity::NodeId;
+use crate::spec::Amount;
+
+/// Label of a service with its disruption budget: a number of tasks, or a percentage. With `100%`, Kit never waits for the service.
+pub const BUDGET_LABEL: &str = "kit.max-unavailable";
+
+/// Budget of a service without a valid [`BUDGET_LABEL`].
+const DEFAULT_BUDGET: Amount = Amount::Percent(25);
+
+/// Services of the Swarm in one observation.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Workload {
+    /// The observation did not read them. The list of tasks is large, so a controller reads it only while it disrupts nodes.
+    #[default]
+    NotRead,
+    /// Reading them failed with this error.
+    Unreadable(String),
+    /// All services, in order of name.
+    Services(Arc<[SwarmService]>),
+}
+
+/// Service of the Swarm.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SwarmService {
+    /// Unique name, such as `shop_web`.
+    pub name: String,
+    /// How many tasks it wants.
+    pub mode: ServiceMode,
+    /// Value of [`BUDGET_LABEL`], as its owner wrote it.
+    pub budget_label: Option<String>,
+    /// Nodes that fit its constraints and platforms, in any state. `None` if all do.
+    pub eligible: Option<BTreeSet<NodeId>>,
+    /// Keys of its constraints with `==`, such as `node.hostname` or `node.labels.disk`.
+    pub required_keys: Vec<String>,
+    /// Maximum number of its tasks on one node.
+    pub max_per_node: Option<u32>,
+    /// Why Docker may not replace a task that a drain stops.
+    pub hazard: Option<DrainHazard>,
+    /// Its tasks, the oldest first, without those that ended normally.
+    pub tasks: Vec<Task>,
+}
+
+/// Mode of a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceMode {
+    /// This number of tasks on any eligible nodes.
+    Replicated(u32),
+    /// One task on each eligible node.
+    Global,
+    /// Tasks that run to their end. A drain does not stop them.
+    Job,
+}
+
+/// Reason why a drain can end a service for good. Measured with Docker Engine 28.5.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum DrainHazard {
+    /// Its update is paused after a failure. Docker replaces a working task by one of the new version.
+    PausedUpdate,
+    /// Its restart condition is `none`.
+    NoRestart,
+    /// It has `max_attempts` without a `window`. Each drain counts as an attempt.
+    RestartLimit,
+}
+
+/// Task of a service.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Task {
+    /// Its node, once it is scheduled.
+    pub node: Option<NodeId>,
+    /// Its state, as its node reported it last. The tasks of a dead node keep theirs.
+    pub state: TaskState,
+    /// Docker's reason, for a task that is unplaced or has failed.
+    pub error: Option<String>,
+}
+
+/// State of a task, from Docker's desired and actual state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum TaskState {
+    /// No node fits it.
+    Unplaced,
+    /// It is being started, or its health check has not passed yet.
+    Starting,
+    /// The same, after its last [`Task::FAILURES_OF_A_LOOP`] predecessors have failed.
+    Restarting,
+    /// It runs, and is healthy if it has a health check.
+    Running,
+    /// It still runs, but Docker wants it to end.
+    Stopping,
+    /// It has failed, or its node has rejected it.
+    Failed,
+}
+
+impl Workload {
+    /// True if a task of a service or a job is known to be on `node`.
+    #[must_use]
+    pub fn has_tasks_on(&self, node: &NodeId) -> bool {
+        let Self::Services(services) = self else { return false };
+        let mut tasks = services.iter().flat_map(|service| &service.tasks);
+        tasks.any(|task| task.occupies_node() && task.node.as_ref() == Some(node))
+    }
+}
+
+impl Task {
+    /// Number of failures in a row from which a task counts as broken. One failure is also the result of each reboot.
+    pub const FAILURES_OF_A_LOOP: usize = 2;
+
+    /// True if Docker wants it to run.
+    #[must_use]
+    pub const fn is_wanted(&self) -> bool {
+        !matches!(self.state, TaskState::Stopping | TaskState::Failed)
+    }
+
+    /// True if its container may be running.
+    #[must_use]
+    pub const fn occupies_node(&self) -> bool {
+        !matches!(self.state, TaskState::Unplaced | TaskState::Failed)
+    }
+}
+
+impl SwarmService {
+    /// Returns a service without constraints and tasks.
+    #[must_use]
+    pub fn new(name: impl Into<String>, mode: ServiceMode) -> Self {
+        Self {
+            name: name.into(),
+            mode,
+            budget_label: None,
+            eligible: None,
+            required_keys: Vec::new(),
+            max_per_node: None,
+            hazard: None,
+            tasks: Vec::new(),
+        }
+    }
+
+    /// Returns the disruption budget: that of its label, or a quarter.
+    #[must_use]
+    pub fn budget(&self) -> Amount {
+        self.budget_label.as_deref().and_then(parse_budget).unwrap_or(DEFAULT_BUDGET)
+    }
+
+    /// Returns its [`BUDGET_LABEL`] if that is no budget.
+    #[must_use]
+    pub fn invalid_budget(&self) -> Option<&str> {
+        self.budget_label.as_deref().filter(|label| parse_budget(label).is_none())
+    }
+
+    /// True if its constraints allow tasks on `node`.
+    #[must_use]
+    pub fn fits(&self, node: &NodeId) -> bool {
+        self.eligible.as_ref().is_none_or(|eligible| eligible.contains(node))
+    }
+}
+
+/// Parses `2` or `50%`. Zero is no budget: it would stop all updates for ever.
+fn parse_budget(text: &str) -> Option<Amount> {
+    if text.ends_with('%') {
+        parse_percent(text).ok().filter(|percent| (1..=100).contains(percent)).map(Amount::Percent)
+    } else {
+        text.parse().ok().filter(|count| *count > 0).map(Amount::Count)
+    }
+}
+
+impl fmt::Display for DrainHazard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::PausedUpdate => "its update is paused, so Docker replaces a drained task by the version that failed",
+            Self::NoRestart => "its restart condition is `none`, so Docker does not replace a drained task",
+            Self::RestartLimit => "it has `max_attempts` without a `window`, and each drain counts as an attempt",
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn budget_is_a_positive_number_or_percentage() {
+        assert_eq!(parse_budget("2"), Some(Amount::Count(2)));
+        assert_eq!(parse_budget("100%"), Some(Amount::Percent(100)));
+        for invalid in ["", "0", "0%", "101%", "-1", "half", "1.5", "%"] {
+            assert_eq!(parse_budget(invalid), None, "{invalid}");
+        }
+    }
+}

@@ -1,0 +1,187 @@
+//! Availability and disruption budgets of the Swarm's services. The planner, the forecast of `kitc plan`, `kitc status` and `kitc drain`
+//! all count tasks here.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kit_model::{
+    Amount, Availability, NODE_LABELS, Node, NodeId, NodeState, ServiceMode, ServiceShortage, Spec, SwarmService,
+    SwarmView, Task, TaskState,
+};
+
+/// Tasks of one service, counted on the nodes that can serve.
+#[derive(Debug, Clone)]
+pub struct ServiceHealth<'a> {
+    /// The service.
+    pub service: &'a SwarmService,
+    /// Its replicas. For a global service, the nodes that have a task of it and are not drained.
+    pub wanted: u32,
+    /// Tasks that run, healthy, on a ready node that is not drained.
+    pub running: u32,
+    /// Tasks that no node fits.
+    pub unplaced: u32,
+    /// Tasks that will probably run soon: they start for the first time, or Docker has yet to move them.
+    pub(crate) coming: u32,
+    /// Number of wanted tasks on each node that is ready and not drained.
+    by_node: BTreeMap<&'a NodeId, u32>,
+    /// Nodes that accept its tasks.
+    destinations: Vec<&'a Node>,
+}
+
+/// Returns the health of all services except jobs. `is_lost` is true for a node whose machine is known to be gone, although the Swarm
+/// may still report it as ready.
+pub fn service_health<'a>(
+    swarm: &'a SwarmView,
+    services: &'a [SwarmService],
+    is_lost: impl Fn(&Node) -> bool,
+) -> Vec<ServiceHealth<'a>> {
+    if services.is_empty() {
+        return Vec::new();
+    }
+    let serves = |node: &&Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
+    let serving: BTreeMap<&NodeId, &Node> =
+        swarm.nodes.iter().filter(serves).filter(|node| !is_lost(node)).map(|node| (&node.id, node)).collect();
+    let long_running = services.iter().filter(|service| service.mode != ServiceMode::Job);
+    long_running.map(|service| ServiceHealth::count(service, &serving)).collect()
+}
+
+fn count<T>(items: impl Iterator<Item = T>) -> u32 {
+    u32::try_from(items.count()).unwrap_or(u32::MAX)
+}
+
+impl<'a> ServiceHealth<'a> {
+    fn count(service: &'a SwarmService, serving: &BTreeMap<&'a NodeId, &'a Node>) -> Self {
+        let is_serving = |task: &Task| task.node.as_ref().is_some_and(|node| serving.contains_key(node));
+        // The tasks of a global service do not move, so those of other nodes are not missed.
+        let counts = |task: &&Task| task.is_wanted() && (service.mode != ServiceMode::Global || is_serving(task));
+        let tasks = || service.tasks.iter().filter(counts);
+        let mut by_node = BTreeMap::new();
+        for node in tasks().filter(|task| is_serving(task)).filter_map(|task| task.node.as_ref()) {
+            *by_node.entry(node).or_default() += 1;
+        }
+        let is_coming =
+            |task: &&Task| task.state == TaskState::Starting || (task.state == TaskState::Running && !is_serving(task));
+        let accepts = |node: &&Node| node.availability == Availability::Active && service.fits(&node.id);
+        Self {
+            service,
+            wanted: match service.mode {
+                ServiceMode::Replicated(replicas) => replicas,
+                ServiceMode::Global | ServiceMode::Job => count(by_node.keys()),
+            },
+            running: count(tasks().filter(|task| task.state == TaskState::Running && is_serving(task))),
+            unplaced: count(tasks().filter(|task| task.state == TaskState::Unplaced)),
+            coming: count(tasks().filter(is_coming)),
+            by_node,
+            destinations: serving.values().copied().filter(accepts).collect(),
+        }
+    }
+
+    /// Number of tasks that it lacks.
+    #[must_use]
+    pub const fn missing(&self) -> u32 {
+        self.wanted.saturating_sub(self.running)
+    }
+
+    /// Number of tasks that it lacks, and will not get by waiting.
+    #[must_use]
+    pub const fn broken(&self) -> u32 {
+        self.missing().saturating_sub(self.coming)
+    }
+
+    /// Number of tasks that it may lose at a time. At least one.
+    #[must_use]
+    pub fn budget(&self) -> u32 {
+        self.service.budget().of(self.wanted).max(1)
+    }
+
+    /// False if its label says that Kit need not wait for it.
+    #[must_use]
+    pub fn is_guarded(&self) -> bool {
+        self.service.budget() != Amount::Percent(100)
+    }
+
+    /// Number of its tasks that a drain of `node` stops.
+    #[must_use]
+    pub fn tasks_on(&self, node: &NodeId) -> u32 {
+        self.by_node.get(node).copied().unwrap_or(0)
+    }
+
+    /// Returns what it lacks, with Docker's latest reason if waiting does not help.
+    #[must_use]
+    pub fn shortage(&self) -> ServiceShortage {
+        let error_of = |state: TaskState| {
+            self.service.tasks.iter().rev().filter(|task| task.state == state).find_map(|task| task.error.clone())
+        };
+        let failure = || error_of(TaskState::Failed).filter(|_| self.broken() > 0);
+        ServiceShortage {
+            service: self.service.name.clone(),
+            running: self.running,
+            wanted: self.wanted,
+            why: error_of(TaskState::Unplaced).or_else(failure),
+        }
+    }
+
+    /// Nodes that accept its tasks.
+    pub(crate) fn destinations(&self) -> impl Iterator<Item = &'a Node> {
+        self.destinations.iter().copied()
+    }
+
+    /// Returns the number of its tasks on the fullest node, once they are spread over `nodes` nodes.
+    pub(crate) fn most_per_node(&self, nodes: u32) -> u32 {
+        match self.service.mode {
+            ServiceMode::Replicated(replicas) => {
+                replicas.div_ceil(nodes.max(1)).min(self.service.max_per_node.unwrap_or(u32::MAX))
+            }
+            ServiceMode::Global | ServiceMode::Job => 1,
+        }
+    }
+
+    /// True if `node` may be drained together with `wave`, while the service has already lost `lost` tasks.
+    ///
+    /// One node alone may always be drained if nothing is lost, even with more tasks than the budget: Kit cannot move a part of them.
+    pub(crate) fn allows(&self, node: &Node, wave: &[&Node], lost: u32) -> bool {
+        let own = self.tasks_on(&node.id);
+        let taken: u32 = wave.iter().map(|other| self.tasks_on(&other.id)).sum();
+        if own > 0 && lost + taken > 0 && lost + taken + own > self.budget() {
+            return false;
+        }
+        if wave.is_empty() || own + taken == 0 {
+            return true;
+        }
+        // With too few nodes left, the tasks crowd on one, and its drain takes them all.
+        let all = count(self.destinations());
+        let away = count(wave.iter().copied().chain([node]).filter(|node| self.service.fits(&node.id)));
+        self.most_per_node(all.saturating_sub(away)) <= self.budget().max(self.most_per_node(all.saturating_sub(1)))
+    }
+
+    /// Returns why the service may end for good if the nodes `leaving` are replaced or removed, as `spec` wants it.
+    pub(crate) fn why_ends(&self, leaving: &BTreeSet<&NodeId>, spec: &Spec) -> Option<String> {
+        if !leaving.iter().any(|node| self.tasks_on(node) > 0) {
+            return None;
+        }
+        let is_global = self.service.mode == ServiceMode::Global;
+        if let Some(hazard) = self.service.hazard {
+            return Some(hazard.to_string());
+        }
+        if is_global || self.destinations().any(|node| !leaving.contains(&node.id)) {
+            return None;
+        }
+        let mut reasons = self.destinations().map(|node| self.why_never_fits_again(node, spec));
+        let first = reasons.next().flatten()?;
+        reasons.all(|reason| reason.is_some()).then_some(first)
+    }
+
+    /// Returns why the service has no place at the address of `node` after its machine is gone.
+    fn why_never_fits_again(&self, node: &Node, spec: &Spec) -> Option<String> {
+        let address = node.address.as_ref()?;
+        let Some(group) = spec.content_of(address).and(spec.group_of(address)) else {
+            return Some(format!("no other node fits it, and {address} is removed"));
+        };
+        // Only a member with a volume returns as the same node.
+        let is_lost = |key: &&String| match key.strip_prefix(NODE_LABELS) {
+            Some(label) => !group.labels.contains_key(label),
+            None => matches!(key.as_str(), "node.id" | "node.hostname"),
+        };
+        let key = self.service.required_keys.iter().find(is_lost).filter(|_| !spec.has_volume(address))?;
+        Some(format!("it is pinned to {address} by `{key}`, which the new node does not inherit"))
+    }
+}

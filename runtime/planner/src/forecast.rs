@@ -1,0 +1,116 @@
+//! Forecast of what the replacement and removal of nodes does to the Swarm's services.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use kit_model::{Address, Node, NodeId, Role, ServiceMode, Spec, SwarmService, SwarmView};
+use serde::Serialize;
+
+use crate::budget::{ServiceHealth, service_health};
+
+/// Number of services that the text names. JSON has all.
+const MAX_NAMED: usize = 10;
+
+/// Effect of a change on the services. Jobs are left out: they get the drain time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct ServiceForecast {
+    /// Number of services that stay within their disruption budget.
+    pub stay_up: usize,
+    /// The other services, in order of name.
+    pub affected: Vec<AffectedService>,
+}
+
+/// Service that a change takes below its budget.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct AffectedService {
+    /// Its name.
+    pub name: String,
+    /// What happens to it, as the rest of a sentence that starts with its name.
+    pub effect: String,
+    /// True if it may end for good, which an operator must allow.
+    pub needs_approval: bool,
+}
+
+impl ServiceForecast {
+    /// Forecasts the replacement or removal of the machines at `changed`. `spec` is the new revision.
+    ///
+    /// It assumes that no node fails meanwhile, and that each node that fits a service has the CPU and memory for it.
+    #[must_use]
+    pub fn new(swarm: &SwarmView, services: &[SwarmService], spec: &Spec, changed: &BTreeSet<&Address>) -> Self {
+        let is_changed = |node: &&Node| node.address.as_ref().is_some_and(|address| changed.contains(address));
+        let leaving: Vec<&Node> = swarm.nodes.iter().filter(is_changed).collect();
+        let known: BTreeSet<&Address> = swarm.nodes.iter().filter_map(|node| node.address.as_ref()).collect();
+        let groups = spec.groups.values().filter(|it| it.tasks && matches!(it.role, Role::Manager | Role::Worker));
+        let new_nodes = groups.flat_map(|group| group.addresses()).filter(|address| !known.contains(address)).count();
+        let mut forecast = Self::default();
+        for health in service_health(swarm, services, |_| false).iter().filter(|health| health.running > 0) {
+            let name = health.service.name.clone();
+            match effect_on(health, &leaving, new_nodes, spec) {
+                Some((effect, ends)) => {
+                    let needs_approval = ends && health.is_guarded();
+                    forecast.affected.push(AffectedService { name, effect, needs_approval });
+                }
+                None => forecast.stay_up += 1,
+            }
+        }
+        forecast
+    }
+
+    /// Returns the services that may end for good.
+    pub fn needing_approval(&self) -> impl Iterator<Item = &AffectedService> {
+        self.affected.iter().filter(|service| service.needs_approval)
+    }
+}
+
+/// Returns what happens to a service, and whether it may end for good. `None` if it stays within its budget.
+fn effect_on(health: &ServiceHealth<'_>, leaving: &[&Node], new_nodes: usize, spec: &Spec) -> Option<(String, bool)> {
+    let fullest = leaving.iter().copied().max_by_key(|node| health.tasks_on(&node.id))?;
+    let address = fullest.address.as_ref().filter(|_| health.tasks_on(&fullest.id) > 0)?;
+    let ids: BTreeSet<&NodeId> = leaving.iter().map(|node| &node.id).collect();
+    let is_removed = |node: &Node| node.address.as_ref().is_some_and(|address| spec.content_of(address).is_none());
+    // Whether a new node fits is known only once it exists. The controller checks that before the drain.
+    let may_move_to_new_node = new_nodes > 0 && is_removed(fullest) && health.service.hazard.is_none();
+    if let Some(why) = health.why_ends(&ids, spec).filter(|_| !may_move_to_new_node) {
+        return Some((format!("may end for good: {why}"), true));
+    }
+    let size = match (health.service.mode, health.wanted) {
+        (ServiceMode::Replicated(_), 1) => "1 replica".to_owned(),
+        (ServiceMode::Replicated(_), replicas) => format!("{replicas} replicas"),
+        (_, 1) => "global, 1 node".to_owned(),
+        (_, nodes) => format!("global, {nodes} nodes"),
+    };
+    let staying = health.destinations().filter(|node| !is_removed(node)).count();
+    if staying <= 1 && !is_removed(fullest) && health.tasks_on(&fullest.id) >= health.running {
+        return Some((format!("({size}, pinned to {address}) stops during that node's update"), false));
+    }
+    // The tasks of the first node crowd on the others, and a later drain takes them together.
+    let replaced = health.destinations().filter(|node| ids.contains(&node.id) && !is_removed(node)).count();
+    let others = u32::try_from(staying.saturating_sub(1)).unwrap_or(u32::MAX);
+    let crowded = if replaced > 1 { health.most_per_node(others) } else { 0 };
+    let lost = health.tasks_on(&fullest.id).max(crowded);
+    let place = match lost > health.tasks_on(&fullest.id) {
+        true => format!(", only {staying} nodes fit"),
+        false if lost > 1 => format!(", {lost} on {address}"),
+        false if health.running < health.wanted => format!(", {} running", health.running),
+        false => String::new(),
+    };
+    if lost >= health.running {
+        Some((format!("({size}{place}) is down while it starts on another node"), false))
+    } else {
+        (lost > health.budget()).then(|| (format!("({size}{place}) loses {lost} tasks at a time"), false))
+    }
+}
+
+impl fmt::Display for ServiceForecast {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Services: {} {} up", self.stay_up, if self.stay_up == 1 { "stays" } else { "stay" })?;
+        let others = self.affected.iter().filter(|service| !service.needs_approval);
+        for service in self.needing_approval().chain(others).take(MAX_NAMED) {
+            write!(f, "; {} {}", service.name, service.effect)?;
+        }
+        match self.affected.len().saturating_sub(MAX_NAMED) {
+            0 => Ok(()),
+            more => write!(f, "; {more} more are affected (--format json lists all)"),
+        }
+    }
+}

@@ -1,0 +1,315 @@
+//! Waves of voluntary disruptions: the nodes that an update or a removal drains together. Repairs never pass through here.
+//!
+//! 1. [`Planner::join_wave`] admits nodes while all budgets of services allow it. The first one records what services lack already.
+//! 2. [`Planner::check_tasks_moved`] keeps each old machine until its tasks run elsewhere.
+//! 3. [`Planner::check_tasks_returned`] keeps the wave open until the new node is there, and all tasks run again.
+//!
+//! If step 2 or 3 exceeds the group's `service_timeout`, all voluntary disruptions stop, and [`Planner::leave_stopped_wave`] gives the
+//! old machines their tasks back. In a Swarm without services, nothing waits.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kit_model::{
+    Action, Address, Availability, Condition, GroupSpec, MachineState, Node, NodeId, NodeState, Operation,
+    OperationKind, Role, ServiceGuard, ServiceHarm, ServiceShortage, Task, TaskState, Workload,
+};
+
+use super::member::is_former;
+use super::{MemberContext, PlanInput, Planner, StepResult};
+use crate::budget::{ServiceHealth, service_health};
+
+/// Number of failed tasks on updated nodes from which a service counts as unable to run there. After five, Docker prefers other nodes,
+/// and the service looks healthy until the last old node is drained.
+const FAILURES_ON_NEW_NODES: usize = 3;
+
+impl<'s> PlanInput<'s> {
+    /// Returns the health of the Swarm's services, and asks the next observation to read them, too.
+    pub(super) fn services(&'s self) -> StepResult<&'s [ServiceHealth<'s>]> {
+        self.reads_tasks.set(true);
+        match &self.swarm.workload {
+            Workload::NotRead => Err(Condition::TasksUnknown { why: None }),
+            Workload::Unreadable(why) => Err(Condition::TasksUnknown { why: Some(why.clone()) }),
+            Workload::Services(services) => {
+                Ok(self.services.get_or_init(|| service_health(self.swarm, services, |node| self.is_lost(node))))
+            }
+        }
+    }
+
+    /// True if the provider lists the machine of a node as stopped or gone. The Swarm needs half a minute to notice that.
+    fn is_lost(&self, node: &Node) -> bool {
+        let Some(member) = node.address.as_ref().map(|address| self.observed.member(address)) else { return false };
+        let may_run = |state| matches!(state, MachineState::Pending | MachineState::Running | MachineState::Unknown);
+        !member.machines.is_empty() && !member.machines.iter().any(|machine| may_run(machine.state))
+    }
+
+    /// Checks that the Swarm knows the nodes of all tasks. After an election, it does not.
+    fn check_nodes_known(&self) -> StepResult {
+        match self.swarm.nodes.iter().find(|node| node.state == NodeState::Unknown && node.running_tasks > 0) {
+            Some(node) => {
+                Err(Condition::TasksUnknown { why: Some(format!("the state of node {} is unknown", node.id)) })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// True if the running update has given a member or slot its new machine.
+    fn is_updated(&self, address: &Address) -> bool {
+        let former = self.state.last_good.get(address.group()).and_then(|revision| self.specs.get(revision));
+        let wanted = self.spec.content_of(address);
+        former.is_some_and(|former| former.content_of(address) != wanted)
+            && self.observed.member(address).live().any(|machine| Some(&machine.ownership.content) == wanted)
+    }
+
+    /// Returns the addresses of updated nodes by node ID.
+    fn updated_nodes(&self) -> BTreeMap<&'s NodeId, &'s Address> {
+        let is_current = |node: &Node, address: &Address| {
+            let member = self.observed.member(address);
+            member.live().any(|machine| member.node_of(machine).is_some_and(|own| own.id == node.id))
+        };
+        let nodes = self.swarm.nodes.iter().filter_map(|node| Some((node, node.address.as_ref()?)));
+        let updated = nodes.filter(|(node, address)| self.is_updated(address) && is_current(node, address));
+        updated.map(|(node, address)| (&node.id, address)).collect()
+    }
+
+    /// Returns a member or slot of an earlier plan's wave, which must end first.
+    ///
+    /// A removal waits for no update, because a new machine may need the place of a removed one. The budgets still hold for it.
+    fn open_wave(&self, is_removal: bool) -> Option<&'s Address> {
+        let is_open = |(address, operation): &(&Address, &Operation)| {
+            let is_ready = self.observed.member(address).nodes.iter().any(|node| node.state == NodeState::Ready);
+            let must_end = if self.spec.content_of(address).is_some() { !is_removal } else { is_ready };
+            must_end && self.is_in_wave(address, operation)
+        };
+        self.state.operations.iter().find(is_open).map(|(address, _)| address)
+    }
+
+    fn is_in_wave(&self, address: &Address, operation: &Operation) -> bool {
+        match self.spec.content_of(address).and(self.spec.group_of(address)) {
+            Some(group) => {
+                operation.kind == OperationKind::Update && matches!(group.role, Role::Manager | Role::Worker)
+            }
+            None => operation.availability.is_some(),
+        }
+    }
+}
+
+/// Returns how a service fails on the updated nodes of a group, if it runs on none of them.
+fn failure_on_new_nodes(health: &ServiceHealth<'_>, updated: &BTreeMap<&NodeId, &Address>) -> Option<ServiceShortage> {
+    let tasks = || health.service.tasks.iter().filter_map(|task| Some((task, *updated.get(task.node.as_ref()?)?)));
+    let failed = || tasks().filter(|(task, _)| task.state == TaskState::Failed);
+    let is_failing = |group: &str| {
+        failed().filter(|(_, address)| address.group() == group).count() >= FAILURES_ON_NEW_NODES
+            && !tasks().any(|(task, address)| task.state == TaskState::Running && address.group() == group)
+    };
+    let (task, address) = failed().rev().find(|(_, address)| is_failing(address.group()))?;
+    let why =
+        format!("its tasks fail on the updated {address}: {}", task.error.as_deref().unwrap_or("no reason given"));
+    Some(ServiceShortage { why: Some(why), ..health.shortage() })
+}
+
+impl<'s> Planner<'s> {
+    /// Checks that no harm to a service has stopped the voluntary disruptions.
+    fn check_not_stopped(&self) -> StepResult {
+        match &self.next_state.state().guard.stopped {
+            Some(harm) => Err(Condition::ServiceHarmed(harm.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Adds the node of `it` to this plan's wave, before its update starts or its removal drains it.
+    ///
+    /// # Errors
+    /// While another wave is open, a service would exceed its budget or end for good, or an earlier wave has harmed a service.
+    pub(super) fn join_wave(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let input = self.input;
+        let Some(node) = it.ready_node() else { return Ok(()) };
+        self.check_not_stopped()?;
+        let services = input.services()?;
+        if services.is_empty() {
+            return Ok(());
+        }
+        let is_removal = input.spec.content_of(&it.address).is_none();
+        if let Some(address) = input.open_wave(is_removal).filter(|address| **address != it.address) {
+            return Err(Condition::AnotherDisrupted { address: address.clone() });
+        }
+        // The first node of a group with the new configuration goes alone.
+        if let Some(address) = self.wave.first().and_then(|first| first.address.as_ref())
+            && !is_removal
+            && !it.group.addresses().any(|address| input.is_updated(&address))
+        {
+            return Err(Condition::AnotherDisrupted { address: address.clone() });
+        }
+        self.admit(node, services)
+    }
+
+    /// Checks the budgets again before the drain of an update that has waited, for example for a load balancer. If they no longer
+    /// allow it, the operation ends, and starts again with a later wave.
+    pub(super) fn confirm_wave(&mut self, it: &MemberContext<'s>, node: &'s Node) -> StepResult {
+        let has_waited = self.input.state.operations.get(&it.address).is_some_and(|it| it.availability.is_none());
+        if !has_waited {
+            return Ok(());
+        }
+        let services = self.input.services()?;
+        if services.is_empty() {
+            return Ok(());
+        }
+        self.admit(node, services).inspect_err(|_| self.end(&it.address))
+    }
+
+    fn admit(&mut self, node: &'s Node, services: &'s [ServiceHealth<'s>]) -> StepResult {
+        let input = self.input;
+        input.check_nodes_known()?;
+        let mut guard = self.next_state.state().guard.clone();
+        let mut operations = input.state.operations.iter();
+        if self.wave.is_empty() && !operations.any(|(address, operation)| input.is_in_wave(address, operation)) {
+            guard = ServiceGuard { may_end: guard.may_end, ..ServiceGuard::default() };
+            let updated = input.updated_nodes();
+            for health in services.iter().filter(|health| health.is_guarded()) {
+                if health.broken() > 0 || failure_on_new_nodes(health, &updated).is_some() {
+                    guard.excuse(&health.service.name, health.broken());
+                }
+            }
+        }
+        let leaving: BTreeSet<&NodeId> = self.wave.iter().chain([&node]).map(|node| &node.id).collect();
+        for health in services.iter().filter(|health| health.is_guarded()) {
+            let name = &health.service.name;
+            let excused = guard.excused(name).unwrap_or(0);
+            // A task that is about to run is never excused: its sibling may be the last one that serves.
+            let lost = health.missing().saturating_sub(excused.min(health.broken()));
+            if !health.allows(node, &self.wave, lost) {
+                return Err(Condition::ServiceBudget { shortage: health.shortage(), budget: health.budget() });
+            }
+            // A member keeps its node, and with it the failed tasks of its former machine.
+            let has_failed_here =
+                |task: &&Task| task.state == TaskState::Failed && task.node.as_ref() == Some(&node.id);
+            if health.service.tasks.iter().filter(has_failed_here).count() >= Task::FAILURES_OF_A_LOOP {
+                guard.excuse(name, excused);
+            }
+            let own = health.tasks_on(&node.id);
+            match health.why_ends(&leaving, input.spec).filter(|_| own > 0) {
+                Some(_) if guard.may_end => guard.excuse(name, excused + own),
+                Some(why) => return Err(Condition::ServiceWouldEnd { service: name.clone(), why }),
+                None => {}
+            }
+        }
+        self.next_state.set_guard(guard)?;
+        self.wave.push(node);
+        Ok(())
+    }
+
+    /// Checks that the tasks of a drained node run elsewhere, before its machine is terminated.
+    pub(super) fn check_tasks_moved(&mut self, address: &Address, node: &Node, group: &GroupSpec) -> StepResult {
+        let input = self.input;
+        let services = input.services()?;
+        if services.is_empty() {
+            return Ok(());
+        }
+        self.check_not_stopped()?;
+        input.check_nodes_known()?;
+        let guard = &self.next_state.state().guard;
+        let is_unplaced = |health: &ServiceHealth<'_>| {
+            health.is_guarded() && health.unplaced > guard.excused(&health.service.name).unwrap_or(0)
+        };
+        // A task without a place waits for the new node, and other services may fail until it is back.
+        if input.spec.content_of(address).is_some() && services.iter().any(is_unplaced) {
+            return Ok(());
+        }
+        let waited_ms = input.reconcile_state.draining_for(node, input.now);
+        self.wait_for_services(address, services, input.timer(group.service_timeout_ms, waited_ms))
+    }
+
+    /// Checks that all tasks run again after an update, before its operation ends.
+    pub(super) fn check_tasks_returned(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let input = self.input;
+        if !matches!(it.group.role, Role::Manager | Role::Worker) || self.check_not_stopped().is_err() {
+            return Ok(());
+        }
+        let services = input.services()?;
+        if services.is_empty() {
+            return Ok(());
+        }
+        input.check_nodes_known()?;
+        if !self.is_last_of_wave(it) {
+            // The last node of the wave waits for all. Tasks that are pinned to it cannot run before.
+            return Ok(());
+        }
+        let left_ms = input.healthy_left_ms(&it.address, it.group.service_timeout_ms);
+        match self.wait_for_services(&it.address, services, left_ms) {
+            Err(Condition::ServiceHarmed(_)) => Ok(()),
+            result => result,
+        }
+    }
+
+    /// True if no other update of the wave is open after the steps of this plan so far.
+    fn is_last_of_wave(&self, it: &MemberContext<'s>) -> bool {
+        let mut operations = self.next_state.state().operations.iter();
+        !operations.any(|(address, operation)| {
+            *address != it.address
+                && self.input.spec.content_of(address).is_some()
+                && self.input.is_in_wave(address, operation)
+        })
+    }
+
+    /// Waits for the first service that has fewer tasks than before the wave. When no time is left, stops the voluntary disruptions.
+    fn wait_for_services(&mut self, address: &Address, services: &[ServiceHealth<'_>], left_ms: u64) -> StepResult {
+        let updated = self.input.updated_nodes();
+        let guard = &self.next_state.state().guard;
+        let harm = |health: &ServiceHealth<'_>| {
+            let excused = guard.excused(&health.service.name);
+            let failure = failure_on_new_nodes(health, &updated).filter(|_| excused.is_none());
+            failure.or_else(|| (health.missing() > excused.unwrap_or(0)).then(|| health.shortage()))
+        };
+        let harmed = services.iter().filter(|health| health.is_guarded()).filter_map(harm);
+        let Some(shortage) = harmed.min_by_key(|shortage| shortage.why.is_none()) else { return Ok(()) };
+        if left_ms > 0 {
+            return Err(Condition::WaitingForTasks { shortage, left_ms });
+        }
+        let harm = ServiceHarm { address: address.clone(), shortage };
+        self.next_state.stop_disruptions(harm.clone());
+        Err(Condition::ServiceHarmed(harm))
+    }
+
+    /// Takes back the drain of a node whose machine still runs, after a service was harmed. Returns false if there is nothing to take back.
+    pub(super) fn leave_stopped_wave(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
+        let input = self.input;
+        let operation = input.state.operations.get(&it.address).filter(|_| input.state.guard.stopped.is_some());
+        let Some(operation) = operation.filter(|_| it.ready_node().is_some()) else { return Ok(false) };
+        let is_removal = input.spec.content_of(&it.address).is_none();
+        let is_kept = it.observed.live().any(|machine| match is_removal {
+            true => !operation.pending_termination.contains(&machine.id),
+            false => is_former(operation, machine),
+        });
+        if !is_kept || !input.is_in_wave(&it.address, operation) {
+            return Ok(false);
+        }
+        match self.undo_drain(it, "the update has stopped, so it takes tasks again")? {
+            true => {}
+            false if is_removal => self.next_state.operation(&it.address)?.availability = None,
+            false => self.end(&it.address),
+        }
+        Ok(true)
+    }
+
+    /// Restores the availability of a ready node that its operation has drained. Returns false if there is nothing to restore.
+    pub(super) fn undo_drain(&mut self, it: &MemberContext<'s>, why: &str) -> StepResult<bool> {
+        let former = self.input.state.operations.get(&it.address).and_then(|operation| operation.availability);
+        let drained = it.ready_node().filter(|node| node.availability == Availability::Drain);
+        let Some((availability, node)) = former.filter(|former| *former != Availability::Drain).zip(drained) else {
+            return Ok(false);
+        };
+        let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+        self.add_step(&it.address, action, why).map(|()| true)
+    }
+
+    /// Reports a stop once, for the whole cluster. Forgets the last wave and its approval when nothing is left to do.
+    pub(super) fn finish_waves(&mut self) {
+        self.blocked.retain(|blocked| !matches!(blocked.reason, Condition::ServiceHarmed(_)));
+        if let Err(condition) = self.check_not_stopped() {
+            return self.wait(None, condition);
+        }
+        let is_idle = self.steps.is_empty() && self.blocked.is_empty() && self.input.state.operations.is_empty();
+        if is_idle && self.next_state.state().operations.is_empty() && self.input.inventory.complete {
+            self.next_state.forget_guard();
+        }
+    }
+}

@@ -1,0 +1,404 @@
+//! Docker's orchestrator and scheduler for the services of a simulated Swarm, and the check of I26.
+//!
+//! It runs once a second. As in Docker Engine 28.5, a drain stops a task before its successor starts, a new task goes to the node with the
+//! fewest tasks of its service, and no running task moves by itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kit_model::{
+    Address, Amount, Availability, Constraint, NODE_LABELS, Node, NodeAttributes, NodeId, NodeRole, NodeState,
+    OperationKind, ServiceMode, SwarmService, SwarmView, TaskState, Workload,
+};
+use kit_sim::SimNode;
+
+use super::{Simulation, Task};
+use crate::history::Event;
+use crate::stack::{ServiceOutage, StackService};
+
+const TICK_MS: u64 = 1_000;
+
+/// Docker's default restart delay.
+const RESTART_DELAY_MS: u64 = 5_000;
+
+/// Number of failures of a service on a node after which the scheduler prefers all other nodes.
+const FAULTY_NODE_FAILURES: usize = 5;
+
+/// Time for which the scheduler remembers a failure.
+const FAULTY_NODE_MS: u64 = 300_000;
+
+/// Number of ended tasks that Docker keeps for each slot.
+const HISTORY: usize = 4;
+
+/// Time in which Kit cannot know that a task is lost: its node must be reported as down, and a request may be on its way.
+const MAX_UNNOTICED_MS: u64 = 60_000;
+
+/// Tasks of all services.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Scheduler {
+    services: Vec<RunningService>,
+    /// The services as Docker lists them.
+    listed: Arc<[SwarmService]>,
+    /// Drained nodes at the last tick.
+    drained: BTreeSet<NodeId>,
+    /// Last time at which something other than Kit may have stopped a task, or delayed a request.
+    disturbed_ms: Option<u64>,
+}
+
+#[derive(Debug, Clone)]
+struct RunningService {
+    settings: StackService,
+    tasks: Vec<SimTask>,
+    /// `None` until the cluster is ready.
+    outage: Option<ServiceOutage>,
+    down_since_ms: Option<u64>,
+    /// Recent failures of tasks: their node and time.
+    failures: Vec<(NodeId, u64)>,
+    /// Nodes that Kit has drained since all tasks last ran, with the tasks that each one had.
+    taken: BTreeMap<NodeId, u32>,
+}
+
+#[derive(Debug, Clone)]
+struct SimTask {
+    slot: Slot,
+    node: Option<NodeId>,
+    state: TaskState,
+    /// End of its start or stop.
+    due_ms: u64,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Slot {
+    Replica(u32),
+    Global(NodeId),
+}
+
+/// Node as the Swarm lists it, and as it really is.
+struct Host {
+    listed: Node,
+    actual: SimNode,
+    attributes: NodeAttributes,
+    is_new_machine: bool,
+}
+
+impl Scheduler {
+    pub(super) fn new(stack: &[StackService]) -> Self {
+        let running = |settings: &StackService| RunningService {
+            settings: settings.clone(),
+            tasks: Vec::new(),
+            outage: None,
+            down_since_ms: None,
+            failures: Vec::new(),
+            taken: BTreeMap::new(),
+        };
+        Self { services: stack.iter().map(running).collect(), ..Self::default() }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.services.is_empty()
+    }
+
+    /// Adds the tasks to a list of nodes, if the observer has asked for them.
+    pub(super) fn add_tasks(&self, swarm: &mut SwarmView, reads_tasks: bool) {
+        if !self.is_empty() {
+            swarm.set_services(if reads_tasks { Arc::clone(&self.listed) } else { Arc::default() });
+            if !reads_tasks {
+                swarm.workload = Workload::NotRead;
+            }
+        }
+    }
+
+    /// Returns a service with a task that starts for the first time.
+    pub(super) fn starting_service(&self) -> Option<&str> {
+        let starts = |service: &&RunningService| {
+            self.listed.is_empty() || service.tasks.iter().any(|task| task.state == TaskState::Starting)
+        };
+        self.services.iter().find(starts).map(|service| service.settings.name.as_str())
+    }
+
+    /// Returns the number of tasks that run, start or stop on a node.
+    pub(super) fn tasks_by_node(&self) -> BTreeMap<NodeId, u32> {
+        let mut counts = BTreeMap::new();
+        let tasks = self.listed.iter().flat_map(|service| &service.tasks).filter(|task| task.occupies_node());
+        for node in tasks.filter_map(|task| task.node.clone()) {
+            *counts.entry(node).or_default() += 1;
+        }
+        counts
+    }
+
+    pub(super) fn into_outages(self) -> Vec<ServiceOutage> {
+        self.services.into_iter().filter_map(|service| service.outage).collect()
+    }
+}
+
+impl Simulation {
+    /// Deploys the services, once the cluster has all its nodes.
+    pub(crate) fn deploy_stack(&mut self) {
+        if self.cluster.stack().is_empty() || !self.scheduler.is_empty() || self.violation.is_some() {
+            return;
+        }
+        self.scheduler = Scheduler::new(self.cluster.stack());
+        self.schedule(self.at_ms, Task::ScheduleTasks);
+        self.run_until_converged();
+        for service in &mut self.scheduler.services {
+            let tasks = count(service.tasks.iter().filter(|task| task.state == TaskState::Running));
+            let name = service.settings.name.clone();
+            service.outage =
+                Some(ServiceOutage { service: name, longest_ms: 0, fewest_tasks: tasks, first_tasks: tasks });
+        }
+    }
+
+    /// Advances all tasks by one tick.
+    pub(super) fn schedule_tasks(&mut self) {
+        self.schedule(self.at_ms + TICK_MS, Task::ScheduleTasks);
+        let (at_ms, hosts) = (self.at_ms, self.hosts_of_tasks());
+        let mut load = self.scheduler.tasks_by_node();
+        if self.cloud.leader().is_some() {
+            self.check_budgets(&hosts);
+            for service in &mut self.scheduler.services {
+                service.advance(&hosts, at_ms);
+                service.add_tasks(&hosts, &mut load, at_ms);
+            }
+        }
+        self.scheduler.services.iter_mut().for_each(|service| service.measure(&hosts, at_ms));
+        let listed: Vec<SwarmService> = self.scheduler.services.iter().map(|service| service.list(&hosts)).collect();
+        if *listed != *self.scheduler.listed {
+            self.scheduler.listed = listed.into();
+            self.history.tasks = Some(self.scheduler.tasks_by_node());
+            self.wake_controllers();
+            self.touch();
+        }
+    }
+
+    fn hosts_of_tasks(&self) -> BTreeMap<NodeId, Host> {
+        let first = self.cluster.spec();
+        let host = |listed: Node| {
+            let actual = self.cloud.node(&listed.id)?;
+            let machine = actual.machine.as_ref().and_then(|machine| self.cloud.machine(machine));
+            let address = &actual.address;
+            let first_content = first.content_of(address).or(first.group_of(address).map(|group| &group.content));
+            let role = if listed.role == NodeRole::Manager { "manager" } else { "worker" };
+            let hostname = address.within_group().filter(|_| address.slot().is_none()).unwrap_or(listed.id.as_str());
+            let fixed = [
+                ("node.id", listed.id.as_str()),
+                ("node.hostname", hostname),
+                ("node.role", role),
+                ("node.platform.os", "linux"),
+                ("node.platform.arch", "x86_64"),
+            ];
+            let labels = listed.labels.iter().map(|(name, value)| (format!("{NODE_LABELS}{name}"), value.clone()));
+            let host = Host {
+                attributes: labels.chain(fixed.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect(),
+                is_new_machine: machine
+                    .is_some_and(|it| first_content.is_some_and(|first| *first != it.ownership.content)),
+                actual,
+                listed,
+            };
+            Some((host.listed.id.clone(), host))
+        };
+        self.cloud.true_nodes().nodes.into_iter().filter_map(host).collect()
+    }
+
+    /// Checks I26 for the nodes that Kit has drained since the last tick. It counts tasks by itself, without the planner's functions.
+    fn check_budgets(&mut self, hosts: &BTreeMap<NodeId, Host>) {
+        let at_ms = self.at_ms;
+        let is_voluntary = |address: &Address| {
+            let operation = self.history.state.as_ref().and_then(|state| state.operations.get(address));
+            let is_removed = self.history.spec().is_some_and(|spec| spec.content_of(address).is_none());
+            operation.is_some_and(|it| it.availability.is_some() && (it.kind == OperationKind::Update || is_removed))
+        };
+        let drained = || hosts.values().filter(|host| host.listed.availability == Availability::Drain);
+        let is_new = |host: &&Host| !self.scheduler.drained.contains(&host.listed.id);
+        let new: Vec<&Host> = drained().filter(is_new).filter(|host| is_voluntary(&host.actual.address)).collect();
+        // Kit decides by what the Swarm reports, and that lags behind a failure.
+        let is_unnoticed = |host: &Host| host.listed.state == NodeState::Ready && !host.actual.healthy;
+        let has_tasks = |host: &Host| self.history.tasks.as_ref().is_some_and(|it| it.contains_key(&host.listed.id));
+        let is_planned = |host: &Host| host.listed.availability == Availability::Drain;
+        if hosts.values().any(|host| is_unnoticed(host) && has_tasks(host) && !is_planned(host)) {
+            self.scheduler.disturbed_ms = Some(at_ms);
+        }
+        let is_disturbed = self.scheduler.disturbed_ms.is_some_and(|since_ms| at_ms < since_ms + MAX_UNNOTICED_MS);
+        self.scheduler.drained = drained().map(|host| host.listed.id.clone()).collect();
+        let mut violations = Vec::new();
+        for service in &mut self.scheduler.services {
+            violations.extend(service.take_tasks(&new, hosts, is_disturbed).err());
+        }
+        for what in violations {
+            self.check_invariants(Event::BudgetExceeded(&what));
+        }
+    }
+}
+
+fn count<T>(items: impl Iterator<Item = T>) -> u32 {
+    u32::try_from(items.count()).unwrap_or(u32::MAX)
+}
+
+impl SimTask {
+    fn is_wanted(&self) -> bool {
+        !matches!(self.state, TaskState::Stopping | TaskState::Failed)
+    }
+
+    fn host<'a>(&self, hosts: &'a BTreeMap<NodeId, Host>) -> Option<&'a Host> {
+        hosts.get(self.node.as_ref()?)
+    }
+}
+
+impl RunningService {
+    fn fits(&self, host: &Host) -> bool {
+        let mut constraints = self.settings.constraints.iter().filter_map(|text| Constraint::parse(text));
+        constraints.all(|constraint| constraint.allows(&host.attributes))
+    }
+
+    fn wanted_on(&self, node: &NodeId) -> u32 {
+        count(self.tasks.iter().filter(|task| task.is_wanted() && task.node.as_ref() == Some(node)))
+    }
+
+    /// Records the tasks that the drains of `new` take, and checks that they fit the budget.
+    fn take_tasks(&mut self, new: &[&Host], hosts: &BTreeMap<NodeId, Host>, is_disturbed: bool) -> Result<(), String> {
+        let is_running = |task: &&SimTask| task.state == TaskState::Running;
+        let running_on =
+            |node: &NodeId| count(self.tasks.iter().filter(is_running).filter(|task| task.node.as_ref() == Some(node)));
+        // A global service loses nothing by a task that starts on another node.
+        let is_lost = |task: &&SimTask| task.state == TaskState::Starting && matches!(task.slot, Slot::Replica(_));
+        let starting = count(self.tasks.iter().filter(is_lost));
+        let now_taken: Vec<(NodeId, u32)> =
+            new.iter().map(|it| (it.listed.id.clone(), running_on(&it.listed.id))).collect();
+        let is_leaving = |task: &SimTask| task.host(hosts).is_some_and(|it| self.taken.contains_key(&it.listed.id));
+        if starting == 0 && !self.tasks.iter().any(|task| task.state == TaskState::Stopping && is_leaving(task)) {
+            self.taken.clear();
+        }
+        let earlier = self.taken.len();
+        self.taken.extend(now_taken.into_iter().filter(|(_, tasks)| *tasks > 0));
+        let name = &self.settings.name;
+        let labelled = SwarmService {
+            budget_label: self.settings.budget_label.clone(),
+            ..SwarmService::new(name, self.settings.mode)
+        };
+        if self.taken.len() == earlier || labelled.budget() == Amount::Percent(100) || is_disturbed {
+            return Ok(());
+        }
+        let wanted = count(self.tasks.iter().filter(|task| task.is_wanted())).max(self.taken.values().sum());
+        let budget = labelled.budget().of(wanted).max(1);
+        let just_taken: u32 = new.iter().filter_map(|host| self.taken.get(&host.listed.id)).sum();
+        let lost = starting + just_taken;
+        // The tasks of one node cannot be taken in parts.
+        if lost > budget && (starting > 0 || self.taken.len() - earlier > 1) {
+            return Err(format!("{name} loses {lost} of {wanted} tasks at a time; its budget is {budget}"));
+        }
+        Ok(())
+    }
+
+    /// Lets tasks start, fail and stop.
+    fn advance(&mut self, hosts: &BTreeMap<NodeId, Host>, at_ms: u64) {
+        self.failures.retain(|(_, failed_ms)| at_ms < failed_ms + FAULTY_NODE_MS);
+        for index in 0..self.tasks.len() {
+            let task = &self.tasks[index];
+            let host = task.host(hosts);
+            let is_evicted = host.is_some_and(|it| it.listed.availability == Availability::Drain || !self.fits(it));
+            let answers = host.is_some_and(|host| host.actual.healthy);
+            let fails = self.settings.fails_on_new_machines && host.is_some_and(|host| host.is_new_machine);
+            let task = &mut self.tasks[index];
+            match task.state {
+                TaskState::Unplaced | TaskState::Failed | TaskState::Stopping => {}
+                _ if is_evicted => (task.state, task.due_ms) = (TaskState::Stopping, at_ms + self.settings.stop_ms),
+                TaskState::Starting | TaskState::Restarting if answers && at_ms >= task.due_ms => {
+                    task.state = if fails { TaskState::Failed } else { TaskState::Running };
+                    self.failures.extend(task.node.clone().filter(|_| fails).map(|node| (node, at_ms)));
+                }
+                _ => {}
+            }
+        }
+        self.tasks.retain(|task| {
+            let is_gone = task.node.is_some() && task.host(hosts).is_none_or(|it| it.listed.state == NodeState::Down);
+            let has_stopped = task.state == TaskState::Stopping && at_ms >= task.due_ms;
+            !is_gone && !has_stopped && task.state != TaskState::Unplaced
+        });
+    }
+
+    /// Gives each slot without a task a new one. `load` is the number of tasks on each node.
+    fn add_tasks(&mut self, hosts: &BTreeMap<NodeId, Host>, load: &mut BTreeMap<NodeId, u32>, at_ms: u64) {
+        let accepts = |host: &&Host| {
+            host.listed.state == NodeState::Ready && host.listed.availability == Availability::Active && self.fits(host)
+        };
+        let candidates: Vec<&NodeId> = hosts.values().filter(accepts).map(|host| &host.listed.id).collect();
+        let slots: Vec<Slot> = match self.settings.mode {
+            ServiceMode::Replicated(replicas) => (1..=replicas).map(Slot::Replica).collect(),
+            ServiceMode::Global => candidates.iter().map(|node| Slot::Global((*node).clone())).collect(),
+            ServiceMode::Job => Vec::new(),
+        };
+        for slot in slots {
+            let former: Vec<&SimTask> = self.tasks.iter().filter(|task| task.slot == slot).collect();
+            if former.iter().any(|task| task.is_wanted()) {
+                continue;
+            }
+            let failures = former.iter().rev().take_while(|task| task.state == TaskState::Failed).count();
+            let begin_ms = match former.last() {
+                Some(task) if task.state == TaskState::Stopping => task.due_ms,
+                Some(_) => at_ms + RESTART_DELAY_MS,
+                None => at_ms,
+            };
+            let node = match &slot {
+                Slot::Global(node) => Some(node.clone()),
+                Slot::Replica(_) => self.choose_node(&candidates, load),
+            };
+            let state = match &node {
+                None => TaskState::Unplaced,
+                Some(_) if failures >= kit_model::Task::FAILURES_OF_A_LOOP => TaskState::Restarting,
+                Some(_) => TaskState::Starting,
+            };
+            if former.len() > HISTORY
+                && let Some(oldest) = self.tasks.iter().position(|task| task.slot == slot)
+            {
+                self.tasks.remove(oldest);
+            }
+            node.iter().for_each(|node| *load.entry(node.clone()).or_default() += 1);
+            self.tasks.push(SimTask { slot, node, state, due_ms: begin_ms + self.settings.start_ms });
+        }
+    }
+
+    fn choose_node(&self, candidates: &[&NodeId], load: &BTreeMap<NodeId, u32>) -> Option<NodeId> {
+        let has_room = |node: &&NodeId| self.settings.max_per_node.is_none_or(|max| self.wanted_on(node) < max);
+        let rank = |node: &&NodeId| {
+            let is_faulty = self.failures.iter().filter(|(failed, _)| failed == *node).count() >= FAULTY_NODE_FAILURES;
+            (is_faulty, self.wanted_on(node), load.get(*node).copied().unwrap_or(0))
+        };
+        candidates.iter().copied().filter(has_room).min_by_key(rank).cloned()
+    }
+
+    /// Records how many tasks really serve.
+    fn measure(&mut self, hosts: &BTreeMap<NodeId, Host>, at_ms: u64) {
+        let serves =
+            |task: &&SimTask| task.state == TaskState::Running && task.host(hosts).is_some_and(|it| it.actual.runs);
+        let serving = count(self.tasks.iter().filter(serves));
+        let Some(outage) = self.outage.as_mut().filter(|outage| outage.first_tasks > 0) else { return };
+        outage.fewest_tasks = outage.fewest_tasks.min(serving);
+        self.down_since_ms = (serving == 0).then(|| self.down_since_ms.unwrap_or(at_ms));
+        let down_ms = self.down_since_ms.map_or(0, |since_ms| at_ms + TICK_MS - since_ms);
+        outage.longest_ms = outage.longest_ms.max(down_ms);
+    }
+
+    /// Returns the service as Kit reads it from Docker.
+    fn list(&self, hosts: &BTreeMap<NodeId, Host>) -> SwarmService {
+        let settings = &self.settings;
+        let listed = |task: &SimTask| {
+            let error = match task.state {
+                TaskState::Unplaced => Some("no suitable node".to_owned()),
+                TaskState::Failed => Some("task: non-zero exit (1)".to_owned()),
+                _ => None,
+            };
+            kit_model::Task { node: task.node.clone(), state: task.state, error }
+        };
+        let constraints = settings.constraints.iter().filter_map(|text| Constraint::parse(text));
+        let eligible = || hosts.values().filter(|host| self.fits(host)).map(|host| host.listed.id.clone()).collect();
+        SwarmService {
+            name: settings.name.clone(),
+            mode: settings.mode,
+            budget_label: settings.budget_label.clone(),
+            eligible: (!settings.constraints.is_empty()).then(eligible),
+            required_keys: constraints.filter(|it| it.is_equal).filter_map(|it| it.attribute()).collect(),
+            max_per_node: settings.max_per_node,
+            hazard: settings.hazard,
+            tasks: self.tasks.iter().map(listed).collect(),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! Services of a simulated Swarm.
+
+use kit_model::{DrainHazard, ServiceMode};
+
+/// Service that runs in the simulated Swarm. Times are milliseconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StackService {
+    /// Its name.
+    pub name: String,
+    /// Its mode. Jobs are not simulated.
+    pub mode: ServiceMode,
+    /// Its placement constraints. Simulated nodes have a role, the labels of their group, and their member's ID as hostname.
+    pub constraints: Vec<String>,
+    /// Maximum number of its tasks on one node.
+    pub max_per_node: Option<u32>,
+    /// Value of [`kit_model::BUDGET_LABEL`].
+    pub budget_label: Option<String>,
+    /// Its restart policy, if a drain can end it. The simulated Swarm still replaces its tasks.
+    pub hazard: Option<DrainHazard>,
+    /// Time from the scheduling of a task until it is healthy.
+    pub start_ms: u64,
+    /// Time in which a task ends after Docker has told it to.
+    pub stop_ms: u64,
+    /// True if its tasks fail on each machine with another configuration than the first revision's.
+    pub fails_on_new_machines: bool,
+}
+
+impl StackService {
+    /// Returns a service without constraints, whose tasks start and stop in two seconds.
+    #[must_use]
+    pub fn new(name: impl Into<String>, mode: ServiceMode) -> Self {
+        Self {
+            name: name.into(),
+            mode,
+            constraints: Vec::new(),
+            max_per_node: None,
+            budget_label: None,
+            hazard: None,
+            start_ms: 2_000,
+            stop_ms: 2_000,
+            fails_on_new_machines: false,
+        }
+    }
+}
+
+/// Availability of a service from the time when the cluster was first ready.
+#[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize)]
+pub struct ServiceOutage {
+    /// Its name.
+    pub service: String,
+    /// Longest time without any healthy task, in milliseconds.
+    pub longest_ms: u64,
+    /// Smallest number of healthy tasks.
+    pub fewest_tasks: u32,
+    /// Number of healthy tasks at the start.
+    pub first_tasks: u32,
+}
