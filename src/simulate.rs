@@ -207,7 +207,10 @@ impl Simulate {
         }
         for name in &self.failing_service {
             let Some(service) = source.stack.iter_mut().find(|service| service.name == *name) else {
-                return Err(Failure::wrong_usage(codes::NOT_SIMULATED, format!("the stack has no service {name}")));
+                return Err(Failure::wrong_usage(
+                    codes::NOT_SIMULATED,
+                    format!("the stack has no replicated or global service {name}"),
+                ));
             };
             service.fails_on_new_machines = true;
             source.command.push_str(&format!(" --failing-service {}", shell_word(name)));

@@ -6,6 +6,7 @@ use kit_model::Level;
 use kit_simulator::{Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor};
 
 use crate::failure::Failure;
+use crate::printable::printable_line;
 
 /// Returns true if the timeline shows a line without `--verbose`: routine events are left out.
 fn is_notable(line: &Line) -> bool {
@@ -115,9 +116,10 @@ impl<'a> Page<'a> {
             }
         }
         for outage in &run.outages {
-            let service = crate::printable::printable_line(&outage.service);
+            let service = printable_line(&outage.service);
             match outage {
-                ServiceOutage { first_tasks: 0, .. } => writeln!(out, "Service {service} never had a task.")?,
+                ServiceOutage { first_tasks: 0, .. } => writeln!(out, "Service {service} had no task at the start.")?,
+                ServiceOutage { is_down: true, .. } => writeln!(out, "Service {service} is still down at the end.")?,
                 ServiceOutage { longest_ms: 0, fewest_tasks, first_tasks, .. } => {
                     writeln!(out, "Service {service} stayed up, with at least {fewest_tasks} of {first_tasks} tasks.")?;
                 }
@@ -125,6 +127,14 @@ impl<'a> Page<'a> {
                     writeln!(out, "Service {service} was down for {} at the longest.", span(*longest_ms))?;
                 }
             }
+        }
+        for outage in run.outages.iter().filter(|outage| outage.unplaced_tasks > 0) {
+            let tasks = crate::formats::counted(outage.unplaced_tasks as usize, "task");
+            writeln!(out, "No node fits {tasks} of service {}: check its placement.", printable_line(&outage.service))?;
+        }
+        if run.totals.stops > 0 {
+            let times = crate::formats::counted(run.totals.stops as usize, "time");
+            writeln!(out, "Kit stopped {times} because of a service, until the simulated operator stepped in.")?;
         }
         let census = &run.totals;
         match &run.violation {
@@ -201,6 +211,7 @@ pub(crate) fn json_of(run: &Run) -> serde_json::Value {
         "faults_over_ms": run.faults_over_ms,
         "recoveries": recoveries,
         "services": run.outages,
+        "stops": run.totals.stops,
         "machines": run.totals.machines,
         "voters": run.totals.voters,
         "epoch": run.totals.epoch,

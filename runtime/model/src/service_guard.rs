@@ -79,6 +79,9 @@ fn key_of(service: &str) -> String {
 
 impl fmt::Display for ServiceShortage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(why) = self.why.as_ref().filter(|_| self.running >= self.wanted) {
+            return write!(f, "service {} runs, but {why}", self.service);
+        }
         write!(f, "service {} has {} of {} tasks", self.service, self.running, self.wanted)?;
         self.why.as_ref().map_or(Ok(()), |why| write!(f, " ({why})"))
     }

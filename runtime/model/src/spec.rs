@@ -350,7 +350,8 @@ impl Spec {
     pub fn ticket_lifetime_ms(&self, default_ms: u64) -> u64 {
         let extra_ms = |group: &GroupSpec| {
             let start_ms = group.start_timeout_ms.unwrap_or(0).saturating_sub(START_TIMEOUT_MS);
-            start_ms.saturating_add(group.drain_ms.max(group.service_timeout_ms).saturating_sub(DRAIN_MS))
+            let service_ms = group.service_timeout_ms.saturating_sub(SERVICE_TIMEOUT_MS);
+            start_ms.saturating_add(service_ms).saturating_add(group.drain_ms.saturating_sub(DRAIN_MS))
         };
         default_ms.saturating_add(self.groups.values().map(extra_ms).max().unwrap_or(0))
     }

@@ -104,12 +104,10 @@ pub enum TaskState {
 }
 
 impl Workload {
-    /// True if a task of a service or a job is known to be on `node`.
+    /// True if the Swarm is known to have a service or a job.
     #[must_use]
-    pub fn has_tasks_on(&self, node: &NodeId) -> bool {
-        let Self::Services(services) = self else { return false };
-        let mut tasks = services.iter().flat_map(|service| &service.tasks);
-        tasks.any(|task| task.occupies_node() && task.node.as_ref() == Some(node))
+    pub fn has_services(&self) -> bool {
+        matches!(self, Self::Services(services) if !services.is_empty())
     }
 }
 

@@ -135,6 +135,13 @@ impl<'a> ServiceHealth<'a> {
         }
     }
 
+    /// Returns the number of tasks that it has lost with the `drained` nodes, and that [`Self::missing`] does not count: those of a global
+    /// service.
+    pub(crate) fn left_behind(&self, drained: &[&Node]) -> u32 {
+        let is_global = self.service.mode == ServiceMode::Global;
+        count(drained.iter().filter(|node| is_global && self.service.fits(&node.id)))
+    }
+
     /// True if `node` may be drained together with `wave`, while the service has already lost `lost` tasks.
     ///
     /// One node alone may always be drained if nothing is lost, even with more tasks than the budget: Kit cannot move a part of them.
@@ -158,11 +165,22 @@ impl<'a> ServiceHealth<'a> {
         if !leaving.iter().any(|node| self.tasks_on(node) > 0) {
             return None;
         }
-        let is_global = self.service.mode == ServiceMode::Global;
         if let Some(hazard) = self.service.hazard {
             return Some(hazard.to_string());
         }
-        if is_global || self.destinations().any(|node| !leaving.contains(&node.id)) {
+        let is_removed = |node: &Node| {
+            leaving.contains(&node.id) && node.address.as_ref().is_some_and(|it| spec.content_of(it).is_none())
+        };
+        if let (ServiceMode::Replicated(replicas), Some(max)) = (self.service.mode, self.service.max_per_node)
+            && self.destinations().any(is_removed)
+            && let room @ 1.. = count(self.destinations().filter(|node| !is_removed(node))).saturating_mul(max)
+            && room < replicas
+        {
+            return Some(format!(
+                "with `max_replicas_per_node`, the remaining nodes take {room} of its {replicas} tasks"
+            ));
+        }
+        if self.destinations().any(|node| !leaving.contains(&node.id)) {
             return None;
         }
         let mut reasons = self.destinations().map(|node| self.why_never_fits_again(node, spec));

@@ -69,7 +69,8 @@ fn effect_on(health: &ServiceHealth<'_>, leaving: &[&Node], new_nodes: usize, sp
     let ids: BTreeSet<&NodeId> = leaving.iter().map(|node| &node.id).collect();
     let is_removed = |node: &Node| node.address.as_ref().is_some_and(|address| spec.content_of(address).is_none());
     // Whether a new node fits is known only once it exists. The controller checks that before the drain.
-    let may_move_to_new_node = new_nodes > 0 && is_removed(fullest) && health.service.hazard.is_none();
+    let may_move_to_new_node =
+        new_nodes > 0 && health.destinations().any(is_removed) && health.service.hazard.is_none();
     if let Some(why) = health.why_ends(&ids, spec).filter(|_| !may_move_to_new_node) {
         return Some((format!("may end for good: {why}"), true));
     }

@@ -6,7 +6,7 @@ use std::mem::take;
 use kit_model::{
     Action, Address, Availability, BootReport, Call, ClusterState, ContentHash, ErrorClass, Generation, HostWork,
     Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
-    Token,
+    TaskState, Token, Workload,
 };
 use serde::{Deserialize, Serialize};
 
@@ -46,6 +46,10 @@ pub struct ReconcileState {
     operations: BTreeMap<Address, (Generation, u64)>,
     /// Drained nodes with an open operation.
     draining: BTreeMap<NodeId, u64>,
+    /// Those of them without tasks.
+    emptied: BTreeMap<NodeId, u64>,
+    /// Services of the Swarm with a task that is starting.
+    starting: BTreeMap<String, u64>,
     #[serde(rename = "attempts")]
     pub(crate) retries: RetryTracker,
     /// Creations that may still take effect.
@@ -184,6 +188,8 @@ impl ReconcileState {
             joining: take(&mut self.joining),
             operations: take(&mut self.operations),
             draining: take(&mut self.draining),
+            emptied: take(&mut self.emptied),
+            starting: take(&mut self.starting),
             ..Self::default()
         };
         let seen = Observation { before, inventory, state, now, policy };
@@ -216,6 +222,16 @@ impl ReconcileState {
             for node in observed.member(address).nodes.iter().filter(|node| node.availability == Availability::Drain) {
                 let since = seen.before.draining.get(&node.id).copied().unwrap_or(now.boot_ms);
                 self.draining.insert(node.id.clone(), since);
+                if swarm.workload.has_services() && node.running_tasks == 0 {
+                    let since = seen.before.emptied.get(&node.id).copied().unwrap_or(now.boot_ms);
+                    self.emptied.insert(node.id.clone(), since);
+                }
+            }
+        }
+        if let Workload::Services(services) = &swarm.workload {
+            for service in services.iter().filter(|it| it.tasks.iter().any(|task| task.state == TaskState::Starting)) {
+                let since = seen.before.starting.get(&service.name).copied().unwrap_or(now.boot_ms);
+                self.starting.insert(service.name.clone(), since);
             }
         }
         self.confirm_requests(observed, state, now, policy);
@@ -463,6 +479,16 @@ impl ReconcileState {
     /// Time since a node is drained. An operation may begin long before it drains its node.
     pub(crate) fn draining_for(&self, node: &Node, now: Now) -> u64 {
         self.draining.get(&node.id).map_or(0, |since| now.since(*since))
+    }
+
+    /// Time since a drained node has no tasks, in a Swarm with services.
+    pub(crate) fn emptied_for(&self, node: &Node, now: Now) -> Option<u64> {
+        self.emptied.get(&node.id).map(|since| now.since(*since))
+    }
+
+    /// Time since a service of the Swarm has had a starting task in each observation.
+    pub(crate) fn starting_for(&self, service: &str, now: Now) -> Option<u64> {
+        self.starting.get(service).map(|since| now.since(*since))
     }
 
     pub(crate) fn boot_report(&self, address: &Address) -> Option<&BootReport> {

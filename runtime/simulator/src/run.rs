@@ -75,6 +75,8 @@ pub struct Totals {
     pub epoch: u64,
     /// Machines created during the run.
     pub created: u64,
+    /// Number of times that updates stopped because a service did not recover.
+    pub stops: u32,
 }
 
 /// Recovery of a member from a fault.

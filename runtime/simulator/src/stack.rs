@@ -15,7 +15,7 @@ pub struct StackService {
     pub max_per_node: Option<u32>,
     /// Value of [`kit_model::BUDGET_LABEL`].
     pub budget_label: Option<String>,
-    /// Its restart policy, if a drain can end it. The simulated Swarm still replaces its tasks.
+    /// Its restart policy, if a drain can end it. The simulated Swarm counts no attempts.
     pub hazard: Option<DrainHazard>,
     /// Time from the scheduling of a task until it is healthy.
     pub start_ms: u64,
@@ -54,4 +54,8 @@ pub struct ServiceOutage {
     pub fewest_tasks: u32,
     /// Number of healthy tasks at the start.
     pub first_tasks: u32,
+    /// Number of tasks that no node fitted at the start.
+    pub unplaced_tasks: u32,
+    /// True if it has no healthy task at the end of the run, so that its longest outage is not over.
+    pub is_down: bool,
 }

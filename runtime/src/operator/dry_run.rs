@@ -322,6 +322,14 @@ impl Operator {
         let interrupts = shown.changes.iter().any(interrupts);
         shown.quorum = Some(QuorumForecast::of(swarm, interrupts, managers.map_or(0, |group| group.count)));
         shown.services = forecast_services(swarm, &new.spec, &next, &shown.changes);
+        if let Some(committed) = view.committed().filter(|_| shown.services.is_some())
+            && self.check_versions(committed, Some(NeededFormat::SERVICE_BUDGETS)).await.is_err()
+        {
+            shown.services = None;
+            let warning =
+                "the kitc on a manager is too old to keep services up during this change; run `kitc upgrade` first";
+            shown.warnings.push(warning.to_owned());
+        }
         if shown.may_end_services() {
             // The forecast names all of them, and the flag.
             let would_end = Condition::ServiceWouldEnd { service: String::new(), why: String::new() }.code();

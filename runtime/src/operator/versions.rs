@@ -32,6 +32,9 @@ pub(super) struct NeededFormat {
 }
 
 impl NeededFormat {
+    /// Format of the first version whose controllers wait for services.
+    pub(super) const SERVICE_BUDGETS: Self = Self { format: 7, field: None };
+
     /// Returns what the change from `before` to `after` needs, with the new revision `graph`. None if it needs nothing new: a pause or a
     /// destruction must work with any version.
     pub(super) fn for_change(before: &ClusterState, after: &ClusterState, graph: Option<&Graph>) -> Option<Self> {

@@ -338,12 +338,18 @@ impl<'s> Planner<'s> {
     }
 
     /// Number of machines that may be created for slots of `group`: removed machines count until they are gone, so that there are
-    /// never more than the revision wants. `repeated` requests were counted before.
+    /// never more than the revision wants, in a Swarm without services. `repeated` requests were counted before.
     fn free_slots(&self, group: &GroupSpec, repeated: usize) -> StepResult<usize> {
         let is_removed =
             |address: &&Address| address.group() == group.name && self.input.spec.content_of(address).is_none();
         let requested = || self.input.reconcile_state.unconfirmed().find(is_removed);
         let Some(surplus) = self.surplus(group).or_else(requested) else { return Ok(usize::MAX) };
+        // A service can hold up a removal for ever, and no repair waits for a service.
+        match self.input.services() {
+            Ok([]) => {}
+            Err(condition @ Condition::TasksUnknown { why: None }) => return Err(condition),
+            Ok(_) | Err(_) => return Ok(usize::MAX),
+        }
         let existing = self.input.group_sizes.get(group.name.as_str()).copied().unwrap_or(0);
         let creates = |step: &&kit_model::Step| matches!(step.action, kit_model::Action::CreateMachine(_));
         let planned = self.steps.iter().filter(creates).filter(|step| step.address.group() == group.name).count();

@@ -703,14 +703,15 @@ impl<'s> Planner<'s> {
         self.mark_and_terminate(it, machine, &self.update_reason(it, machine))
     }
 
-    /// Drains the node of an update. Returns true once its tasks run elsewhere, or at once if it has none to move.
+    /// Drains the node of an update. Returns true once its tasks run elsewhere, and at once for a manager of a Swarm without
+    /// services. An empty node is drained too, so that it gets no task of another one.
     pub(super) fn drain_for_update(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
         let input = self.input;
         let Some(node) = it.ready_node() else { return Ok(true) };
         input.services()?;
         let operation = self.next_state.state().operations.get(&it.address);
         let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
-        if it.is_manager() && !is_draining && !input.swarm.workload.has_tasks_on(&node.id) {
+        if it.is_manager() && !is_draining && !input.swarm.workload.has_services() {
             return Ok(true);
         }
         if node.availability != Availability::Drain {

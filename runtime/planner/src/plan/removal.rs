@@ -310,9 +310,11 @@ impl<'s> Planner<'s> {
         let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
         for node in it.observed.nodes.iter().filter(|node| node.state == NodeState::Ready) {
             if !is_terminating {
+                self.check_not_stopped()?;
                 self.input.services()?;
             }
-            if node.running_tasks > 0 {
+            // An empty node would get the tasks of the others.
+            if node.running_tasks > 0 || (self.input.swarm.workload.has_services() && !is_terminating) {
                 if !is_draining && !is_terminating && node.availability != Availability::Drain {
                     self.join_wave(it)?;
                 }

@@ -83,6 +83,14 @@ impl<'s> PlanInput<'s> {
         self.state.operations.iter().find(is_open).map(|(address, _)| address)
     }
 
+    /// True if the node of an operation still accepts tasks on its former machine.
+    fn is_untouched(&self, address: &Address, operation: &Operation) -> bool {
+        let member = self.observed.member(address);
+        let accepts = |node: &Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
+        let mut former = member.live().filter(|machine| machine.ownership.generation < operation.generation);
+        former.any(|machine| member.node_of(machine).is_some_and(accepts))
+    }
+
     fn is_in_wave(&self, address: &Address, operation: &Operation) -> bool {
         match self.spec.content_of(address).and(self.spec.group_of(address)) {
             Some(group) => {
@@ -109,7 +117,7 @@ fn failure_on_new_nodes(health: &ServiceHealth<'_>, updated: &BTreeMap<&NodeId, 
 
 impl<'s> Planner<'s> {
     /// Checks that no harm to a service has stopped the voluntary disruptions.
-    fn check_not_stopped(&self) -> StepResult {
+    pub(super) fn check_not_stopped(&self) -> StepResult {
         match &self.next_state.state().guard.stopped {
             Some(harm) => Err(Condition::ServiceHarmed(harm.clone())),
             None => Ok(()),
@@ -129,7 +137,9 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         let is_removal = input.spec.content_of(&it.address).is_none();
-        if let Some(address) = input.open_wave(is_removal).filter(|address| **address != it.address) {
+        // The update of a manager may wait for the member that needs this IP address.
+        let is_in_the_way = it.observed.live().any(|machine| input.uses_ip_of_another(machine));
+        if let Some(address) = input.open_wave(is_removal || is_in_the_way).filter(|address| **address != it.address) {
             return Err(Condition::AnotherDisrupted { address: address.clone() });
         }
         // The first node of a group with the new configuration goes alone.
@@ -139,43 +149,54 @@ impl<'s> Planner<'s> {
         {
             return Err(Condition::AnotherDisrupted { address: address.clone() });
         }
-        self.admit(node, services)
+        self.admit(it, node, services)
     }
 
     /// Checks the budgets again before the drain of an update that has waited, for example for a load balancer. If they no longer
     /// allow it, the operation ends, and starts again with a later wave.
     pub(super) fn confirm_wave(&mut self, it: &MemberContext<'s>, node: &'s Node) -> StepResult {
-        let has_waited = self.input.state.operations.get(&it.address).is_some_and(|it| it.availability.is_none());
-        if !has_waited {
-            return Ok(());
-        }
+        let Some(operation) = self.input.state.operations.get(&it.address) else { return Ok(()) };
         let services = self.input.services()?;
         if services.is_empty() {
             return Ok(());
         }
-        self.admit(node, services).inspect_err(|_| self.end(&it.address))
+        let result = self.admit(it, node, services);
+        // An earlier request to drain it may still arrive, and only the operation can take that back.
+        if result.is_err() && operation.availability.is_none() {
+            self.end(&it.address);
+        }
+        result
     }
 
-    fn admit(&mut self, node: &'s Node, services: &'s [ServiceHealth<'s>]) -> StepResult {
+    fn admit(&mut self, it: &MemberContext<'s>, node: &'s Node, services: &'s [ServiceHealth<'s>]) -> StepResult {
         let input = self.input;
         input.check_nodes_known()?;
+        // A task can also hang before it runs, for example in the pull of its image.
+        let broken = |health: &ServiceHealth<'_>| {
+            let starting_ms = input.reconcile_state.starting_for(&health.service.name, input.now);
+            let hangs = starting_ms.is_some_and(|ms| input.timer(it.group.service_timeout_ms, ms) == 0);
+            if hangs { health.missing() } else { health.broken() }
+        };
         let mut guard = self.next_state.state().guard.clone();
-        let mut operations = input.state.operations.iter();
-        if self.wave.is_empty() && !operations.any(|(address, operation)| input.is_in_wave(address, operation)) {
+        let earlier = || input.state.operations.iter().filter(|(address, it)| input.is_in_wave(address, it));
+        if self.wave.is_empty() && earlier().all(|(address, operation)| input.is_untouched(address, operation)) {
             guard = ServiceGuard { may_end: guard.may_end, ..ServiceGuard::default() };
             let updated = input.updated_nodes();
             for health in services.iter().filter(|health| health.is_guarded()) {
-                if health.broken() > 0 || failure_on_new_nodes(health, &updated).is_some() {
-                    guard.excuse(&health.service.name, health.broken());
+                if broken(health) > 0 || failure_on_new_nodes(health, &updated).is_some() {
+                    guard.excuse(&health.service.name, broken(health));
                 }
             }
         }
+        let is_drained = |node: &&Node| node.state == NodeState::Ready && node.availability == Availability::Drain;
+        let nodes = earlier().flat_map(|(address, _)| input.observed.member(address).nodes.iter().copied());
+        let drained: Vec<&Node> = nodes.filter(is_drained).collect();
         let leaving: BTreeSet<&NodeId> = self.wave.iter().chain([&node]).map(|node| &node.id).collect();
         for health in services.iter().filter(|health| health.is_guarded()) {
             let name = &health.service.name;
             let excused = guard.excused(name).unwrap_or(0);
             // A task that is about to run is never excused: its sibling may be the last one that serves.
-            let lost = health.missing().saturating_sub(excused.min(health.broken()));
+            let lost = health.missing().saturating_sub(excused.min(broken(health))) + health.left_behind(&drained);
             if !health.allows(node, &self.wave, lost) {
                 return Err(Condition::ServiceBudget { shortage: health.shortage(), budget: health.budget() });
             }
@@ -207,15 +228,23 @@ impl<'s> Planner<'s> {
         self.check_not_stopped()?;
         input.check_nodes_known()?;
         let guard = &self.next_state.state().guard;
-        let is_unplaced = |health: &ServiceHealth<'_>| {
-            health.is_guarded() && health.unplaced > guard.excused(&health.service.name).unwrap_or(0)
+        let is_down_until_return = |health: &ServiceHealth<'_>| {
+            health.running == 0 && health.unplaced > guard.excused(&health.service.name).unwrap_or(0)
         };
-        // A task without a place waits for the new node, and other services may fail until it is back.
-        if input.spec.content_of(address).is_some() && services.iter().any(is_unplaced) {
+        let returns = input.spec.content_of(address).is_some();
+        // Each second here would prolong that outage, and other services may fail until it ends.
+        if returns && services.iter().filter(|health| health.is_guarded()).any(is_down_until_return) {
             return Ok(());
         }
-        let waited_ms = input.reconcile_state.draining_for(node, input.now);
-        self.wait_for_services(address, services, input.timer(group.service_timeout_ms, waited_ms))
+        // The time counts from the end of the drain.
+        let left_ms = match input.reconcile_state.emptied_for(node, input.now) {
+            Some(emptied_ms) => input.timer(group.service_timeout_ms, emptied_ms),
+            None => {
+                let drained_ms = input.reconcile_state.draining_for(node, input.now);
+                input.timer(group.drain_ms.saturating_add(group.service_timeout_ms), drained_ms)
+            }
+        };
+        self.wait_for_services(address, services, returns, left_ms)
     }
 
     /// Checks that all tasks run again after an update, before its operation ends.
@@ -234,7 +263,7 @@ impl<'s> Planner<'s> {
             return Ok(());
         }
         let left_ms = input.healthy_left_ms(&it.address, it.group.service_timeout_ms);
-        match self.wait_for_services(&it.address, services, left_ms) {
+        match self.wait_for_services(&it.address, services, false, left_ms) {
             Err(Condition::ServiceHarmed(_)) => Ok(()),
             result => result,
         }
@@ -251,13 +280,21 @@ impl<'s> Planner<'s> {
     }
 
     /// Waits for the first service that has fewer tasks than before the wave. When no time is left, stops the voluntary disruptions.
-    fn wait_for_services(&mut self, address: &Address, services: &[ServiceHealth<'_>], left_ms: u64) -> StepResult {
+    /// If the node of `address` still `returns`, tasks without a place wait for it, and do not count.
+    fn wait_for_services(
+        &mut self,
+        address: &Address,
+        services: &[ServiceHealth<'_>],
+        returns: bool,
+        left_ms: u64,
+    ) -> StepResult {
         let updated = self.input.updated_nodes();
         let guard = &self.next_state.state().guard;
         let harm = |health: &ServiceHealth<'_>| {
             let excused = guard.excused(&health.service.name);
             let failure = failure_on_new_nodes(health, &updated).filter(|_| excused.is_none());
-            failure.or_else(|| (health.missing() > excused.unwrap_or(0)).then(|| health.shortage()))
+            let missing = health.missing().saturating_sub(if returns { health.unplaced } else { 0 });
+            failure.or_else(|| (missing > excused.unwrap_or(0)).then(|| health.shortage()))
         };
         let harmed = services.iter().filter(|health| health.is_guarded()).filter_map(harm);
         let Some(shortage) = harmed.min_by_key(|shortage| shortage.why.is_none()) else { return Ok(()) };

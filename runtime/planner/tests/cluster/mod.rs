@@ -290,6 +290,7 @@ impl TestCluster {
                 "unplaced" => task(TaskState::Unplaced, None, Some("no suitable node")),
                 "fits" => drop(service.eligible.get_or_insert_default().insert(node())),
                 "requires" => service.required_keys.push(value.to_owned()),
+                "per-node" => service.max_per_node = value.parse().ok(),
                 "budget" => service.budget_label = Some(value.to_owned()),
                 "max-attempts" => service.hazard = Some(DrainHazard::RestartLimit),
                 other => panic!("unknown word \"{other}\" of a service"),

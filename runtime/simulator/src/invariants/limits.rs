@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Authority, Availability, ClusterState, GroupSpec, MachineId, MachineRequest, MachineState, Node,
-    NodeState, OperationKind, Role,
+    Action, Address, Approval, Authority, Availability, ClusterState, GroupSpec, MachineId, MachineRequest,
+    MachineState, Node, NodeState, OperationKind, Role,
 };
 
 use super::CheckInput;
@@ -45,6 +45,11 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(),
     }
     let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
     let machines = input.cloud.machines().filter(|machine| machine.ownership.address.group() == address.group());
+    // Removed machines stay as long as services need them.
+    let counts = |address: &Address| {
+        input.history.tasks.is_none() || input.planned_spec().is_some_and(|spec| spec.content_of(address).is_some())
+    };
+    let machines = machines.filter(|machine| counts(&machine.ownership.address));
     let live = machines.filter(|machine| machine.ownership.token != *token && !is_gone(machine.state)).count();
     let is_repeated = input.cloud.machines_at(address).any(|machine| machine.ownership.token == *token);
     if live >= wanted as usize && !is_repeated {
@@ -64,10 +69,8 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     let managers = input.planned_spec().and_then(|spec| spec.manager_group());
     let is_manager = managers.is_some_and(|group| group.members.contains(address));
     match &input.history.tasks {
-        // A manager without tasks is not drained, and may get one while the request is on its way.
-        Some(_) if is_manager && !view_of(input, sent).swarm.iter().any(|it| it.workload.has_tasks_on(&node.id)) => {
-            return Ok(());
-        }
+        // The only manager is not drained.
+        Some(_) if input.history.is_approved(&Approval::Outage(address.clone())) => return Ok(()),
         Some(tasks) => node.tasks = tasks.get(&node.id).copied().unwrap_or(0),
         // Without services, the tasks of the simulated cloud only make the drains of workers last.
         None if is_manager || node.votes => return Ok(()),

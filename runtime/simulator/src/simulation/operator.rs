@@ -266,7 +266,10 @@ impl Simulation {
                 }
                 self.history.specs.insert(new.revision.clone(), Arc::clone(&new));
                 let next = commit_revision(state, &state.revision, &committed, &new, &|_, _| false).ok()?;
-                let what = describe(&committed, &new);
+                let what = match state.guard.stopped.is_some() && edition.image == 0 {
+                    true => "goes back to the first image, because the update has stopped".to_owned(),
+                    false => describe(&committed, &new),
+                };
                 Some((next, Some(new), what))
             }
             Change::Rollback => {

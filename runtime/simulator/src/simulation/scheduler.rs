@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Amount, Availability, Constraint, NODE_LABELS, Node, NodeAttributes, NodeId, NodeRole, NodeState,
-    OperationKind, ServiceMode, SwarmService, SwarmView, TaskState, Workload,
+    Address, Amount, Availability, Constraint, DrainHazard, NODE_LABELS, Node, NodeAttributes, NodeId, NodeRole,
+    NodeState, OperationKind, ServiceMode, SwarmService, SwarmView, TaskState, Workload,
 };
 use kit_sim::SimNode;
 
@@ -52,6 +52,8 @@ struct RunningService {
     /// `None` until the cluster is ready.
     outage: Option<ServiceOutage>,
     down_since_ms: Option<u64>,
+    /// Slots that get no further task, because the service has no restarts.
+    started: Vec<Slot>,
     /// Recent failures of tasks: their node and time.
     failures: Vec<(NodeId, u64)>,
     /// Nodes that Kit has drained since all tasks last ran, with the tasks that each one had.
@@ -88,6 +90,7 @@ impl Scheduler {
             tasks: Vec::new(),
             outage: None,
             down_since_ms: None,
+            started: Vec::new(),
             failures: Vec::new(),
             taken: BTreeMap::new(),
         };
@@ -142,9 +145,15 @@ impl Simulation {
         self.run_until_converged();
         for service in &mut self.scheduler.services {
             let tasks = count(service.tasks.iter().filter(|task| task.state == TaskState::Running));
+            let unplaced_tasks = count(service.tasks.iter().filter(|task| task.state == TaskState::Unplaced));
             let name = service.settings.name.clone();
-            service.outage =
-                Some(ServiceOutage { service: name, longest_ms: 0, fewest_tasks: tasks, first_tasks: tasks });
+            service.outage = Some(ServiceOutage {
+                service: name,
+                fewest_tasks: tasks,
+                first_tasks: tasks,
+                unplaced_tasks,
+                ..ServiceOutage::default()
+            });
         }
     }
 
@@ -328,7 +337,7 @@ impl RunningService {
         };
         for slot in slots {
             let former: Vec<&SimTask> = self.tasks.iter().filter(|task| task.slot == slot).collect();
-            if former.iter().any(|task| task.is_wanted()) {
+            if former.iter().any(|task| task.is_wanted()) || self.started.contains(&slot) {
                 continue;
             }
             let failures = former.iter().rev().take_while(|task| task.state == TaskState::Failed).count();
@@ -351,6 +360,9 @@ impl RunningService {
             {
                 self.tasks.remove(oldest);
             }
+            if node.is_some() && self.settings.hazard == Some(DrainHazard::NoRestart) {
+                self.started.push(slot.clone());
+            }
             node.iter().for_each(|node| *load.entry(node.clone()).or_default() += 1);
             self.tasks.push(SimTask { slot, node, state, due_ms: begin_ms + self.settings.start_ms });
         }
@@ -371,6 +383,7 @@ impl RunningService {
             |task: &&SimTask| task.state == TaskState::Running && task.host(hosts).is_some_and(|it| it.actual.runs);
         let serving = count(self.tasks.iter().filter(serves));
         let Some(outage) = self.outage.as_mut().filter(|outage| outage.first_tasks > 0) else { return };
+        outage.is_down = serving == 0;
         outage.fewest_tasks = outage.fewest_tasks.min(serving);
         self.down_since_ms = (serving == 0).then(|| self.down_since_ms.unwrap_or(at_ms));
         let down_ms = self.down_since_ms.map_or(0, |since_ms| at_ms + TICK_MS - since_ms);

@@ -41,6 +41,8 @@ pub(super) struct Tracker {
     /// True if something changed since the cluster was last found not to be healthy.
     may_have_converged: bool,
     workers_checked_ms: u64,
+    /// Number of times that a service has stopped the updates.
+    stops: u32,
     /// True if there are so many workers that the last change was not checked for them.
     has_unchecked_workers: bool,
     leader: Option<Address>,
@@ -135,6 +137,8 @@ impl Simulation {
                 write.committed = true;
             }
             self.check_invariants(history::Event::Committed { old: old.as_deref(), new: &state });
+            let was_stopped = old.is_some_and(|old| old.guard.stopped.is_some());
+            self.tracker.stops += u32::from(state.guard.stopped.is_some() && !was_stopped);
             self.history.note_committed(state, self.at_ms);
             self.touch();
         }
@@ -494,6 +498,7 @@ impl Simulation {
             voters: self.cloud.voters().iter().filter(|voter| voter.healthy).count(),
             epoch: self.history.state.as_ref().map_or(0, |state| state.epoch.0),
             created: created.count() as u64,
+            stops: self.tracker.stops,
         };
         Run {
             seed,
