@@ -73,7 +73,7 @@ pub(crate) struct Apply {
     #[arg(long, short)]
     yes: bool,
 
-    /// Allow the replacement of the only manager, which stops the Swarm for some minutes, and drains that may end a service for good
+    /// Allow the replacement of the only manager, which stops the Swarm for some minutes, and drains that may end a service permanently
     #[arg(long)]
     allow_outage: bool,
 

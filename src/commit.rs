@@ -39,7 +39,7 @@ pub(crate) struct Commit {
     #[arg(long, value_name = "REVISION")]
     pub(crate) base: Option<String>,
 
-    /// Allow drains that may end a service for good, such as one with a restart limit
+    /// Allow drains that may end a service permanently, such as one with a restart limit
     #[arg(long)]
     pub(crate) allow_outage: bool,
 

@@ -35,7 +35,7 @@ pub(crate) struct Resume {
     #[arg(long, value_name = "ADDRESS")]
     rejoin: Vec<String>,
 
-    /// Allow the replacement of this only manager, which stops the Swarm for some minutes. For another node, allow drains that may end a service for good
+    /// Allow the replacement of this only manager, which stops the Swarm for some minutes. For another node, allow drains that may end a service permanently
     #[arg(long, value_name = "ADDRESS")]
     allow_outage: Vec<String>,
 }

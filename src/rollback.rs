@@ -25,7 +25,7 @@ pub(crate) struct Rollback {
     #[command(flatten)]
     cluster_args: ClusterArgs,
 
-    /// Allow drains that may end a service for good, such as one with a restart limit
+    /// Allow drains that may end a service permanently, such as one with a restart limit
     #[arg(long)]
     allow_outage: bool,
 

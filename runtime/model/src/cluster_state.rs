@@ -80,7 +80,7 @@ pub struct ClusterState {
     /// Rolling updates that stopped after a failure, by group. A resume or a new revision continues them.
     #[serde(default, rename = "stopped_rolls", skip_serializing_if = "BTreeMap::is_empty")]
     pub stopped_updates: BTreeMap<String, StoppedUpdate>,
-    /// What the running update knows about the Swarm's services.
+    /// Record of the Swarm's services during an update.
     #[serde(default, skip_serializing_if = "ServiceGuard::is_empty")]
     pub guard: ServiceGuard,
     /// Failed replacements in a row.

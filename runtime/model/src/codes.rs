@@ -98,7 +98,7 @@ pages! {
     "KIT7082": "a setup script or a package manager is running on a host",
     "KIT7091": "an update waits for a service",
     "KIT7092": "an update stopped because a service did not recover",
-    "KIT7093": "a drain may end a service for good",
+    "KIT7093": "a drain may end a service permanently",
 }
 
 #[cfg(test)]

@@ -694,7 +694,7 @@ impl fmt::Display for Condition {
                 "updates and removals stopped at {address} with this problem: {shortage}. The remaining machines stay. Go back with `kitc rollback`, or remove the cause and continue"
             ),
             Self::ServiceWouldEnd { service, why } => {
-                write!(f, "its drain may end service {service} for good: {why}. Change the service, or allow that")
+                write!(f, "its drain may end service {service} permanently: {why}. Change the service, or allow that")
             }
             Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),
             Self::NodeStillReady { node } => write!(f, "waiting until the Swarm reports node {node} as down"),

@@ -10,7 +10,7 @@ use crate::identity::{Address, ContentHash};
 /// Maximum number of services that are recorded as broken. Each has 13 bytes. An update waits for further ones, and then stops.
 const MAX_EXCUSED: usize = 100;
 
-/// Length of the hash that stands for the name of a service.
+/// Length of the hash that replaces the name of a service.
 const KEY_CHARS: usize = 8;
 
 /// Record of the running update or scale-down. Its size depends on neither nodes nor healthy services.
@@ -20,7 +20,7 @@ pub struct ServiceGuard {
     /// Number of tasks that each service may lack, because it did before the current wave. The keys are hashes of names.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub excused: BTreeMap<String, u32>,
-    /// True if an operator has allowed drains that may end a service for good. It lasts until the cluster is up to date.
+    /// True if an operator has allowed drains that may end a service permanently. It lasts until the cluster is up to date.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_end: bool,
     /// The harm that has stopped all voluntary disruptions. A resume or a new revision continues them.

@@ -34,7 +34,7 @@ pub enum Workload {
 pub struct SwarmService {
     /// Unique name, such as `shop_web`.
     pub name: String,
-    /// How many tasks it wants.
+    /// Its mode.
     pub mode: ServiceMode,
     /// Value of [`BUDGET_LABEL`], as its owner wrote it.
     pub budget_label: Option<String>,
@@ -62,7 +62,7 @@ pub enum ServiceMode {
     Job,
 }
 
-/// Reason why a drain can end a service for good. Measured with Docker Engine 28.5.
+/// Reason why a drain can end a service permanently. Measured with Docker Engine 28.5.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DrainHazard {

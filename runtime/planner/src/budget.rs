@@ -160,7 +160,7 @@ impl<'a> ServiceHealth<'a> {
         self.most_per_node(all.saturating_sub(away)) <= self.budget().max(self.most_per_node(all.saturating_sub(1)))
     }
 
-    /// Returns why the service may end for good if the nodes `leaving` are replaced or removed, as `spec` wants it.
+    /// Returns why the service may end permanently if the nodes `leaving` are replaced or removed, as `spec` wants it.
     pub(crate) fn why_ends(&self, leaving: &BTreeSet<&NodeId>, spec: &Spec) -> Option<String> {
         if !leaving.iter().any(|node| self.tasks_on(node) > 0) {
             return None;

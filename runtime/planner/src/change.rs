@@ -182,7 +182,7 @@ pub struct Resume {
     /// Members that may get an empty volume.
     pub replace_volumes: Vec<Address>,
     /// The only manager, which may be replaced although the Swarm has no leader until it is back. Any other node allows drains that may
-    /// end a service for good.
+    /// end a service permanently.
     pub outages: Vec<Address>,
     /// Members that may join as a new node with their volume.
     pub rejoins: Vec<Address>,

@@ -25,16 +25,16 @@ pub struct ServiceForecast {
 pub struct AffectedService {
     /// Its name.
     pub name: String,
-    /// What happens to it, as the rest of a sentence that starts with its name.
+    /// The effect on it, as the rest of a sentence that starts with its name.
     pub effect: String,
-    /// True if it may end for good, which an operator must allow.
+    /// True if it may end permanently, which an operator must allow.
     pub needs_approval: bool,
 }
 
 impl ServiceForecast {
     /// Forecasts the replacement or removal of the machines at `changed`. `spec` is the new revision.
     ///
-    /// It assumes that no node fails meanwhile, and that each node that fits a service has the CPU and memory for it.
+    /// It assumes that no node fails during the change, and that each node that fits a service has the CPU and memory for it.
     #[must_use]
     pub fn new(swarm: &SwarmView, services: &[SwarmService], spec: &Spec, changed: &BTreeSet<&Address>) -> Self {
         let is_changed = |node: &&Node| node.address.as_ref().is_some_and(|address| changed.contains(address));
@@ -56,13 +56,13 @@ impl ServiceForecast {
         forecast
     }
 
-    /// Returns the services that may end for good.
+    /// Returns the services that may end permanently.
     pub fn needing_approval(&self) -> impl Iterator<Item = &AffectedService> {
         self.affected.iter().filter(|service| service.needs_approval)
     }
 }
 
-/// Returns what happens to a service, and whether it may end for good. `None` if it stays within its budget.
+/// Returns what happens to a service, and whether it may end permanently. `None` if it stays within its budget.
 fn effect_on(health: &ServiceHealth<'_>, leaving: &[&Node], new_nodes: usize, spec: &Spec) -> Option<(String, bool)> {
     let fullest = leaving.iter().copied().max_by_key(|node| health.tasks_on(&node.id))?;
     let address = fullest.address.as_ref().filter(|_| health.tasks_on(&fullest.id) > 0)?;
@@ -72,7 +72,7 @@ fn effect_on(health: &ServiceHealth<'_>, leaving: &[&Node], new_nodes: usize, sp
     let may_move_to_new_node =
         new_nodes > 0 && health.destinations().any(is_removed) && health.service.hazard.is_none();
     if let Some(why) = health.why_ends(&ids, spec).filter(|_| !may_move_to_new_node) {
-        return Some((format!("may end for good: {why}"), true));
+        return Some((format!("may end permanently: {why}"), true));
     }
     let size = match (health.service.mode, health.wanted) {
         (ServiceMode::Replicated(_), 1) => "1 replica".to_owned(),

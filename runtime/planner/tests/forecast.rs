@@ -47,7 +47,7 @@ fn each_outage_is_named_with_its_cause() {
         ),
         (
             "1 fits@workers.1 requires=node.labels.db running@workers.1",
-            "may end for good: it is pinned to workers.1 by `node.labels.db`, which the new node does not inherit",
+            "may end permanently: it is pinned to workers.1 by `node.labels.db`, which the new node does not inherit",
         ),
     ] {
         assert_eq!(forecast(service), format!("Services: 0 stay up; app {expected}"));

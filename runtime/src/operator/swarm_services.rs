@@ -70,7 +70,7 @@ pub(super) fn forecast_services(
 }
 
 impl DryRun {
-    /// True if a drain of this plan may end a service for good.
+    /// True if a drain of this plan may end a service permanently.
     #[must_use]
     pub fn may_end_services(&self) -> bool {
         self.services.as_ref().is_some_and(|forecast| forecast.needing_approval().next().is_some())
@@ -79,7 +79,7 @@ impl DryRun {
     /// Checks that a new revision may be committed without `--allow-outage`.
     ///
     /// # Errors
-    /// If it may end a service for good.
+    /// If it may end a service permanently.
     pub fn check_services(&self) -> Result<(), OperatorError> {
         let is_new = self.base.as_ref() != Some(&self.revision);
         let Some(service) = self.services.iter().flat_map(ServiceForecast::needing_approval).find(|_| is_new) else {
@@ -91,7 +91,7 @@ impl DryRun {
 }
 
 impl Operator {
-    /// Allows drains that may end a service for good, until the cluster is up to date.
+    /// Allows drains that may end a service permanently, until the cluster is up to date.
     ///
     /// # Errors
     /// If no manager answers, or the managers' `kitc` is too old.

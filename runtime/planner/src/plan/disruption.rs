@@ -1,11 +1,12 @@
 //! When a voter may be rebooted, demoted or terminated: one at a time, and never below the quorum.
 
 use kit_model::{
-    Action, Address, Approval, Condition, Generation, MachineState, Node, NodeRole, NodeState, Operation,
-    OperationKind, Role, Step,
+    Action, Address, Approval, ClusterState, Condition, Generation, Machine, MachineState, Node, NodeRole, NodeState,
+    Operation, OperationKind, Role, Step,
 };
 
 use super::{MemberContext, Planner, StepResult};
+use crate::quorum::majority;
 
 impl<'s> Planner<'s> {
     /// True for a member of the group of managers. One that the revision removes counts only as long as it may vote; then it is removed
@@ -39,6 +40,23 @@ impl<'s> Planner<'s> {
             Role::Manager => self.may_repair(it),
             Role::Stateful => self.may_stop_service(it),
             Role::Worker | Role::Plain => self.check_no_vote(it),
+        }
+    }
+
+    /// Checks that a manager without a node cannot get a vote while it is terminated, if the quorum would then need that vote. The new
+    /// generation of its operation voids its ticket, and a join that has begun gets time to end.
+    pub(super) fn check_join_is_over(&self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
+        let input = self.input;
+        let may_join = it.is_manager() && it.observed.nodes.is_empty() && machine.state == MachineState::Running;
+        if !may_join || input.voters.healthy() >= majority(input.voters.entries() + 1) {
+            return Ok(());
+        }
+        let generation = |state: &ClusterState| state.operations.get(&it.address).map(|it| it.generation);
+        let is_committed = generation(input.state) == generation(self.next_state.state());
+        let waited_ms = if is_committed { input.reconcile_state.operation_for(&it.address, input.now) } else { 0 };
+        match input.timer(input.policy.stable_ms, waited_ms) {
+            0 => Ok(()),
+            left_ms => Err(Condition::Backoff { why: "waiting for a join that may have begun".to_owned(), left_ms }),
         }
     }
 
@@ -289,6 +307,15 @@ impl<'s> Planner<'s> {
 
     fn prepare_transfer(&mut self, it: &MemberContext<'s>) -> StepResult {
         self.may_disrupt(it)?;
+        let input = self.input;
+        let operation = input.state.operations.get(&it.address);
+        let is_pending = |machine: &Machine| operation.is_some_and(|it| it.pending_termination.contains(&machine.id));
+        let is_promoted = |node: &Node| node.may_vote() && node.address.as_ref().is_some_and(|it| !self.is_manager(it));
+        if it.observed.live().any(is_pending) && input.swarm.nodes.iter().any(is_promoted) {
+            // The request of an earlier leader could arrive during the demotion.
+            let left_ms = input.healthy_left_ms(&it.address, input.policy.settle_ms);
+            return Err(Condition::OutcomeUnknown { what: "terminate machine".to_owned(), left_ms });
+        }
         self.check_only_managers_vote()?;
         let revision = self.update_revision(it).unwrap_or(&self.input.spec.revision);
         if self.next_state.state().intent(&it.address).is_none() {

@@ -74,6 +74,7 @@ impl<'s> Planner<'s> {
             }
             return Err(condition);
         }
+        self.check_join_is_over(it, machine)?;
         self.note_stopped(it);
         let action = Action::TerminateMachine { machine: machine.id.clone() };
         self.add_step(&it.address, action, format!("machine {} must be terminated", machine.id))
@@ -94,6 +95,7 @@ impl<'s> Planner<'s> {
         }
         self.next_state.operation(&it.address)?.pending_termination.insert(machine.id.clone());
         self.check_host_is_idle(it)?;
+        self.check_join_is_over(it, machine)?;
         self.note_stopped(it);
         self.add_step(&it.address, Action::TerminateMachine { machine: machine.id.clone() }, why)
     }

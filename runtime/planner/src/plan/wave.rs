@@ -127,7 +127,7 @@ impl<'s> Planner<'s> {
     /// Adds the node of `it` to this plan's wave, before its update starts or its removal drains it.
     ///
     /// # Errors
-    /// While another wave is open, a service would exceed its budget or end for good, or an earlier wave has harmed a service.
+    /// While another wave is open, a service would exceed its budget or end permanently, or an earlier wave has harmed a service.
     pub(super) fn join_wave(&mut self, it: &MemberContext<'s>) -> StepResult {
         let input = self.input;
         let Some(node) = it.ready_node() else { return Ok(()) };

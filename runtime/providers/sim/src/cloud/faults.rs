@@ -10,6 +10,9 @@ use super::SimCloud;
 use crate::records::{Disk, DiskSwarm, Engine, IpHolder, Key, SimMachine, SimVolumeState};
 use crate::swarm::NodeChange;
 
+/// Reason why a node with an expired certificate does not work.
+pub(crate) const EXPIRED: &str = "its certificate expired";
+
 /// Fault, or the repair of one.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum CloudFault {
@@ -160,7 +163,7 @@ impl SimCloud {
                 self.with_disk(address, |disk| disk.expired = true)?;
                 // The other nodes reject it immediately.
                 if let Some(key) = self.machine_of(address) {
-                    self.with_machine(key, |machine| machine.broken = Some("its certificate expired".to_owned()));
+                    self.with_machine(key, |machine| machine.broken = Some(EXPIRED.to_owned()));
                 }
             }
             CloudFault::RotateCa => self.rotate_ca(),

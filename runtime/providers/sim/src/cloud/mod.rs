@@ -14,6 +14,7 @@ use std::net::IpAddr;
 use kit_model::{Address, ClusterClaim, Token};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use faults::EXPIRED;
 pub use faults::{CloudFault, CloudFaultError};
 pub use services::ServiceDisk;
 pub use truth::{SimNode, Violation};

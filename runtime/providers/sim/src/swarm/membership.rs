@@ -210,6 +210,10 @@ impl SimCloud {
         {
             entry.machine = None;
         }
+        if let Some(machine) = self.machines.get_mut(&key) {
+            // It gets a new certificate.
+            machine.broken.take_if(|why| why == crate::cloud::EXPIRED);
+        }
         self.update_link(former);
         self.add_entry(key, NodeRole::Manager);
         self.update_node(key);
