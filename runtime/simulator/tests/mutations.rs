@@ -225,7 +225,8 @@ fn scheduled(text: &str) -> (SimulatedCluster, Vec<Fault>) {
         true => of_size(managers, 0).with_service(number(workers)).expect(text),
         false if workers.ends_with("on hosts") => SimulatedCluster::of_hosts(managers, number(workers)).expect(text),
         false if workers.ends_with("with a stack") => {
-            let web = StackService { start_ms: 40_000, ..StackService::new("web", ServiceMode::Replicated(8)) };
+            let web = StackService::new("web", ServiceMode::Replicated(number(workers)));
+            let web = StackService { start_ms: 40_000, budget_label: Some("1".to_owned()), ..web };
             of_size(managers, number(workers)).with_stack(&[web])
         }
         false if workers.ends_with("with volumes") => of_size(managers, 0).with_databases(number(workers)).expect(text),
