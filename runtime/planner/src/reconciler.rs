@@ -191,6 +191,12 @@ impl Reconciler {
         self.reconcile_state.as_ref()
     }
 
+    /// Highest epoch of a write without an answer. Plans start from it, if the cluster state has a lower one.
+    #[must_use]
+    pub const fn tried_epoch(&self) -> Epoch {
+        self.tried_epoch
+    }
+
     /// Conditions of the last plan. Cheaper than [`Self::status`].
     #[must_use]
     pub fn blocked(&self) -> &[BlockedCondition] {

@@ -171,7 +171,9 @@ pub(super) fn check_determinism(
     let uid = Some(state.value.uid.clone());
     let me = ControllerIdentity { member: status.member.clone(), boot_id: "".into(), uid };
     let swarm = identify_observed(&seen, swarm, inventory, &me.member);
-    let planned = plan(&specs, inventory, &swarm, &state.value, reconcile_state, &history.policy, &me, now);
+    let state =
+        ClusterState { epoch: state.value.epoch.max(decided.tried_epoch()), ..ClusterState::clone(&state.value) };
+    let planned = plan(&specs, inventory, &swarm, &state, reconcile_state, &history.policy, &me, now);
     let steps =
         planned.steps.iter().map(|step| (step.address.clone(), step.action.verb().to_owned(), step.why.clone()));
     let steps: Vec<_> = steps.collect();
