@@ -250,7 +250,9 @@ impl SimCloud {
             address: machine.ownership.address.clone(),
             generation: machine.ownership.generation,
         });
-        let is_worker = |machine: &&SimMachine| machine.engine_runs() && !machine.boot.manager;
+        // A node reports its labels over its connection to the managers.
+        let is_worker =
+            |machine: &&SimMachine| machine.engine_runs() && machine.broken.is_none() && !machine.boot.manager;
         let worker = self.machines.values().filter(is_worker).find_map(|machine| machine.node);
         let entry = self.swarm.as_mut().zip(worker).and_then(|(swarm, worker)| swarm.entries.get_mut(&worker));
         let entry = entry.ok_or_else(|| cannot("the Swarm has no running worker".to_owned()))?;
