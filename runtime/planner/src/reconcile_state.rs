@@ -254,6 +254,12 @@ impl ReconcileState {
         self.observed_ms = self.observed_ms.map(|observed_ms| observed_ms.max(boot_ms));
     }
 
+    /// Restarts the time since the last election. A write stays unanswered if the quorum is lost, and the same manager may lead again
+    /// before its next observation.
+    pub(crate) fn suspect_election(&mut self) {
+        self.leader = None;
+    }
+
     /// Stores the boot reports of machines.
     pub fn record_boot_reports(&mut self, findings: &[(Address, BootReport)]) {
         self.findings = findings.iter().cloned().collect();

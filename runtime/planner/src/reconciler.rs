@@ -784,6 +784,9 @@ impl Reconciler {
                 // A partitioned leader retries more and more slowly.
                 self.unknown_writes = self.unknown_writes.saturating_add(1);
                 self.tried_epoch = self.tried_epoch.max(writing.state.epoch);
+                if let Some(reconcile_state) = &mut self.reconcile_state {
+                    reconcile_state.suspect_election();
+                }
                 let wait_ms = self.policy.observe_every_ms.saturating_mul(u64::from(self.unknown_writes.min(8)));
                 self.observe_in(wait_ms, now);
                 let text = format!("cannot tell if the cluster state was written ({why}); reading it again");
