@@ -231,6 +231,18 @@ fn figures(directory: &Path) -> std::io::Result<Vec<Figure>> {
             3,
             Limits { cpu: ms(1000), ..Limits::default() },
         ),
+        figure(
+            "simulated update of 1,000 workers",
+            &["simulate", &wide, "--set", "size=1003", "--update", "10s"],
+            3,
+            Limits { cpu: ms(1400), mebibytes: Some(88), ..Limits::default() },
+        ),
+        figure(
+            "simulated update of 10,000 workers",
+            &["simulate", &wide, "--set", "size=10003", "--update", "10s"],
+            1,
+            Limits::default(),
+        ),
     ])
 }
 

@@ -100,6 +100,9 @@ pub(crate) enum Command {
     /// Move the tasks of a node to other nodes, and give it no new ones
     Drain(Deferred<crate::drain::Drain>),
 
+    /// Spread the tasks of services evenly over the nodes again
+    Rebalance(Deferred<crate::rebalance::Rebalance>),
+
     /// Open a shell on a machine, or run a command there
     Ssh(Deferred<crate::ssh::Ssh>),
 
@@ -174,7 +177,7 @@ const GROUPS: &[(&str, &[&str])] = &[
             "release",
         ],
     ),
-    ("Machines", &["drain", "replace", "restore", "ssh", "logs"]),
+    ("Machines", &["drain", "rebalance", "replace", "restore", "ssh", "logs"]),
     ("Status", &["status", "history", "events", "inventory"]),
     ("Simulation", &["simulate", "sim"]),
     ("Other", &["boot", "host", "lsp", "completions"]),

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use kit_model::{BUDGET_LABEL, Constraint, DrainHazard, ServiceMode, SwarmService};
+use kit_model::{BUDGET_LABEL, Constraint, DrainHazard, ORDER_LABEL, ServiceMode, SwarmService};
 use kit_simulator::StackService;
 use serde::Deserialize;
 use serde_json::Value;
@@ -69,32 +69,56 @@ struct Healthcheck {
     start_period: Option<String>,
 }
 
+/// Reason why a Compose file cannot be simulated.
+#[derive(Debug, thiserror::Error)]
+enum StackError {
+    #[error(transparent)]
+    Unreadable(#[from] std::io::Error),
+    #[error("{0}")]
+    Malformed(String),
+    #[error("service {0}: {1}")]
+    Service(String, ServiceError),
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ServiceError {
+    #[error("`deploy` has no key {0:?}")]
+    UnknownKey(String),
+    #[error("the variable {0} is not set")]
+    UnsetVariable(String),
+    #[error("{field} is {value:?}: expected {expected}")]
+    WrongValue { field: &'static str, value: String, expected: String },
+}
+
+fn wrong(field: &'static str, value: &str, expected: impl Into<String>) -> ServiceError {
+    ServiceError::WrongValue { field, value: value.to_owned(), expected: expected.into() }
+}
+
 /// Reads the services of a Compose file, without its jobs.
 ///
 /// # Errors
 /// If the file cannot be read, is no Compose file, or needs a variable that is not set.
 pub(crate) fn read_stack(path: &Path) -> Result<Vec<StackService>, Failure> {
-    let invalid = |why: String| Failure::new(codes::NOT_SIMULATED, format!("cannot read {}: {why}", path.display()));
-    let text = std::fs::read_to_string(path).map_err(|error| invalid(error.to_string()))?;
-    parse_stack(&text).map_err(invalid)
+    let stack = std::fs::read_to_string(path).map_err(StackError::from).and_then(|text| parse_stack(&text));
+    stack.map_err(|error| Failure::new(codes::NOT_SIMULATED, format!("cannot read {}: {error}", path.display())))
 }
 
-fn parse_stack(text: &str) -> Result<Vec<StackService>, String> {
+fn parse_stack(text: &str) -> Result<Vec<StackService>, StackError> {
     let first_line = |error: serde_saphyr::Error| error.to_string().lines().next().unwrap_or_default().to_owned();
-    let file: ComposeFile = serde_saphyr::from_str(text).map_err(first_line)?;
+    let file: ComposeFile = serde_saphyr::from_str(text).map_err(first_line).map_err(StackError::Malformed)?;
     let mut stack = Vec::new();
     for (name, service) in file.services {
-        let service = convert(&name, service.unwrap_or_default()).map_err(|why| format!("service {name}: {why}"))?;
+        let service = convert(&name, service.unwrap_or_default()).map_err(|error| StackError::Service(name, error))?;
         stack.extend(Some(service).filter(|service| service.mode != ServiceMode::Job));
     }
     Ok(stack)
 }
 
-fn convert(name: &str, Service { deploy, healthcheck }: Service) -> Result<StackService, String> {
+fn convert(name: &str, Service { deploy, healthcheck }: Service) -> Result<StackService, ServiceError> {
     let deploy = deploy.unwrap_or_default();
     let is_unknown = |key: &&String| !IGNORED_DEPLOY_KEYS.contains(&key.as_str()) && !key.starts_with("x-");
     if let Some(key) = deploy.others.keys().find(is_unknown) {
-        return Err(format!("`deploy` has no key {key:?}"));
+        return Err(ServiceError::UnknownKey(key.clone()));
     }
     let mode = match deploy.mode.as_deref().map(interpolate).transpose()?.as_deref() {
         None | Some("replicated") => {
@@ -102,12 +126,12 @@ fn convert(name: &str, Service { deploy, healthcheck }: Service) -> Result<Stack
         }
         Some("global") => ServiceMode::Global,
         Some("replicated-job" | "global-job") => ServiceMode::Job,
-        Some(other) => return Err(format!("mode is {other:?}: expected replicated, global or a job")),
+        Some(other) => return Err(wrong("mode", other, "replicated, global or a job")),
     };
     let constraints = deploy.placement.constraints.iter().map(|text| interpolate(text));
     let constraints = constraints.collect::<Result<Vec<String>, _>>()?;
     if let Some(text) = constraints.iter().find(|text| Constraint::parse(text).is_none()) {
-        return Err(format!("a constraint is {text:?}: expected one such as node.role == worker"));
+        return Err(wrong("a constraint", text, "one such as node.role == worker"));
     }
     let restart = &deploy.restart_policy;
     let has_limit = number("max_attempts", restart.max_attempts.as_ref())?.is_some_and(|attempts| attempts > 0);
@@ -124,16 +148,21 @@ fn convert(name: &str, Service { deploy, healthcheck }: Service) -> Result<Stack
         }
         None => defaults.start_ms,
     };
-    let budget_label = label(&deploy.labels, BUDGET_LABEL).as_deref().map(interpolate).transpose()?;
-    let labelled = SwarmService { budget_label, ..SwarmService::new(name, mode) };
+    let read_label = |name| label(&deploy.labels, name).as_deref().map(interpolate).transpose();
+    let (budget_label, order_label) = (read_label(BUDGET_LABEL)?, read_label(ORDER_LABEL)?);
+    let labelled = SwarmService { budget_label, order_label, ..SwarmService::new(name, mode) };
     if let Some(text) = labelled.invalid_budget() {
-        return Err(format!("{BUDGET_LABEL} is {text:?}: expected a number or a percentage above 0"));
+        return Err(wrong(BUDGET_LABEL, text, "a number or a percentage above 0"));
+    }
+    if let Some(text) = labelled.invalid_order() {
+        return Err(wrong(ORDER_LABEL, text, "start-first or stop-first"));
     }
     let max_per_node = number("max_replicas_per_node", deploy.placement.max_replicas_per_node.as_ref())?;
     Ok(StackService {
         constraints,
         max_per_node: max_per_node.filter(|max| *max > 0),
         budget_label: labelled.budget_label,
+        order_label: labelled.order_label,
         hazard,
         start_ms,
         ..defaults
@@ -141,8 +170,8 @@ fn convert(name: &str, Service { deploy, healthcheck }: Service) -> Result<Stack
 }
 
 /// Replaces `$NAME`, `${NAME}` and `${NAME:-default}` by the variables of the environment.
-fn interpolate(text: &str) -> Result<String, String> {
-    shellexpand::env(text).map(Cow::into_owned).map_err(|error| format!("the variable {} is not set", error.var_name))
+fn interpolate(text: &str) -> Result<String, ServiceError> {
+    shellexpand::env(text).map(Cow::into_owned).map_err(|error| ServiceError::UnsetVariable(error.var_name))
 }
 
 /// Returns a scalar as text. Compose accepts numbers with and without quotes.
@@ -150,18 +179,18 @@ fn text_of(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
-fn number(field: &str, value: Option<&Value>) -> Result<Option<u32>, String> {
+fn number(field: &'static str, value: Option<&Value>) -> Result<Option<u32>, ServiceError> {
     let Some(text) = value.map(|value| interpolate(&text_of(value))).transpose()? else { return Ok(None) };
     let number = text.parse().ok().filter(|number| *number <= MAX_REPLICAS);
-    number.map(Some).ok_or_else(|| format!("{field} is {text:?}: expected a number up to {MAX_REPLICAS}"))
+    number.map(Some).ok_or_else(|| wrong(field, &text, format!("a number up to {MAX_REPLICAS}")))
 }
 
 /// Parses a duration such as `1m30s`.
-fn milliseconds(field: &str, text: &str) -> Result<u64, String> {
+fn milliseconds(field: &'static str, text: &str) -> Result<u64, ServiceError> {
     let text = interpolate(text)?;
     let duration = text.parse::<jiff::SignedDuration>().ok().filter(|duration| duration.as_hours() < 24);
     let milliseconds = duration.and_then(|duration| u64::try_from(duration.as_millis()).ok());
-    milliseconds.ok_or_else(|| format!("{field} is {text:?}: expected a duration such as 1m30s, below 24h"))
+    milliseconds.ok_or_else(|| wrong(field, &text, "a duration such as 1m30s, below 24h"))
 }
 
 /// Returns a label from a map, or from a list of `NAME=VALUE`.
@@ -188,7 +217,7 @@ services:
     deploy:
       placement: { constraints: [node.labels.disk == ssd] }
       restart_policy: { max_attempts: 3 }
-      labels: [kit.max-unavailable=100%]
+      labels: [kit.max-unavailable=100%, kit.drain-order=start-first]
   web:
     <<: *base
     deploy: { replicas: '${KIT_TEST_UNSET:-4}', labels: { kit.max-unavailable: 2 } }
@@ -197,6 +226,7 @@ services:
         let [db, web] = &stack.unwrap()[..] else { panic!("expected two services") };
         assert_eq!((db.mode, db.hazard), (ServiceMode::Replicated(1), Some(DrainHazard::RestartLimit)));
         assert_eq!((db.constraints.len(), db.budget_label.as_deref()), (1, Some("100%")));
+        assert_eq!(db.order_label.as_deref(), Some("start-first"));
         assert_eq!((web.mode, web.start_ms), (ServiceMode::Replicated(4), 90_000));
         assert_eq!(web.budget_label.as_deref(), Some("2"));
     }
@@ -206,10 +236,11 @@ services:
         for (deploy, expected) in [
             ("replicas: '${KIT_TEST_UNSET}'", "the variable KIT_TEST_UNSET is not set"),
             ("replicas: -1", r#"replicas is "-1": expected a number up to 1000"#),
+            ("labels: [kit.drain-order=first]", r#"kit.drain-order is "first": expected start-first or stop-first"#),
             ("replica: 2", r#"`deploy` has no key "replica""#),
         ] {
             let error = parse_stack(&format!("services: {{ web: {{ deploy: {{ {deploy} }} }} }}")).unwrap_err();
-            assert_eq!(error, format!("service web: {expected}"));
+            assert_eq!(error.to_string(), format!("service web: {expected}"));
         }
     }
 }

@@ -62,6 +62,7 @@ impl Events {
             Some(brought) => EventReader::of(brought.members()),
             None => EventReader::new(&*operator.backend),
         };
+        let mut others = EventReader::of_other_managers(&**backend);
         let mut new_events = || -> Result<Vec<EventRecord>, Failure> {
             if let Some(brought) = &brought {
                 let outcome = block_on(async {
@@ -81,7 +82,12 @@ impl Events {
                     return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why));
                 }
             }
-            Ok(reader.new_events()?)
+            let mut events = reader.new_events()?;
+            if brought.is_none() {
+                events.extend(others.new_events()?);
+                events.sort_by_key(|event| event.wall_ms);
+            }
+            Ok(events)
         };
         let mut events = new_events()?;
         if let Some(last) = self.last {

@@ -54,6 +54,7 @@ mod pause;
 mod plan;
 mod printable;
 mod progress;
+mod rebalance;
 mod recover;
 mod release;
 mod remote;
@@ -124,6 +125,7 @@ fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit, Failure> {
         Command::Replace(verb) => verb.0.run(console),
         Command::Scale(verb) => verb.0.run(console),
         Command::Drain(verb) => verb.0.run(console),
+        Command::Rebalance(verb) => verb.0.run(console),
         Command::Ssh(verb) => verb.0.run(),
         Command::Logs(verb) => verb.0.run(),
         Command::Inventory(verb) => verb.0.run(console),

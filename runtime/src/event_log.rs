@@ -21,6 +21,12 @@ pub const EVENTS: &str = "events.jsonl";
 /// Name of the rotated log.
 pub const FORMER_EVENTS: &str = "events.1.jsonl";
 
+/// Directory next to a manager's log, with a directory for the copy of each other manager's log.
+const PEERS: &str = "peers";
+
+/// Size of the end of a log that counts as its newest events, in bytes: several hundred.
+const NEWEST_BYTES: u64 = 128 << 10;
+
 /// Event of a controller.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EventRecord {
@@ -77,6 +83,25 @@ impl EventLog {
         Self { path, writing: Mutex::new(()) }
     }
 
+    /// Opens the copy of another manager's log.
+    pub(crate) fn copy_of(&self, member: &Address) -> Self {
+        let directory = self.path.with_file_name(PEERS).join(member.as_str());
+        // Without it, the writes fail too, and are ignored.
+        let _ = fs::create_dir_all(&directory);
+        Self::in_directory(&directory)
+    }
+
+    /// Returns the newest events, the oldest first. None if the log cannot be read.
+    pub(crate) fn newest(&self) -> Vec<EventRecord> {
+        let mut bytes = Vec::new();
+        for path in [self.path.clone(), self.path.with_file_name(FORMER_EVENTS)] {
+            let wanted = NEWEST_BYTES.saturating_sub(bytes.len() as u64);
+            let offset = fs::metadata(&path).map_or(0, |file| file.len()).saturating_sub(wanted);
+            bytes.splice(..0, read_from(&path, offset).unwrap_or_default());
+        }
+        bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()
+    }
+
     fn append(&self, event: &EventRecord) -> std::io::Result<()> {
         let _writing = self.writing.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
         if fs::metadata(&self.path).is_ok_and(|file| file.len() > MAX_LOG_BYTES) {
@@ -99,6 +124,8 @@ impl EventSink for EventLog {
 /// Reader of the logs of all controllers of a cluster.
 pub struct EventReader {
     members: PathBuf,
+    /// True if it reads the copies that these members have of the logs of other managers.
+    reads_copies: bool,
     /// Number of bytes that were read from each log.
     read: BTreeMap<PathBuf, u64>,
 }
@@ -110,10 +137,16 @@ impl EventReader {
         Self::of(&backend.directory().join("members"))
     }
 
+    /// Returns a reader for the events of the other managers, if this machine is a manager. They arrive within about ten seconds.
+    #[must_use]
+    pub fn of_other_managers(backend: &dyn ClusterBackend) -> Self {
+        Self { reads_copies: true, ..Self::new(backend) }
+    }
+
     /// Returns a reader for the members' directories in `members`.
     #[must_use]
     pub fn of(members: &Path) -> Self {
-        Self { members: members.to_owned(), read: BTreeMap::new() }
+        Self { members: members.to_owned(), reads_copies: false, read: BTreeMap::new() }
     }
 
     /// Returns the events since the last call, sorted by time.
@@ -122,7 +155,12 @@ impl EventReader {
     /// If a log cannot be read.
     pub fn new_events(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
         let mut events = Vec::new();
-        for directory in directories_in(&self.members).map_err(|error| unreadable(&self.members, &error))? {
+        let mut directories = directories_in(&self.members).map_err(|error| unreadable(&self.members, &error))?;
+        if self.reads_copies {
+            directories =
+                directories.iter().flat_map(|it| directories_in(&it.join(PEERS)).unwrap_or_default()).collect();
+        }
+        for directory in directories {
             let before = self.read.get(&directory).copied();
             let length = fs::metadata(directory.join(EVENTS)).map_or(0, |file| file.len());
             let bytes = match before {

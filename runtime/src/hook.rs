@@ -55,15 +55,36 @@ impl Drop for ProcessGroup {
 }
 
 async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
-    let cannot = |why: &dyn std::fmt::Display| format!("cannot run the command: {why}");
+    let numbers = [("KIT_COUNT", run.count), ("KIT_MIN", run.autoscale.min), ("KIT_MAX", run.autoscale.max)];
+    let mut variables = Vec::from(numbers.map(|(name, number)| (name, number.to_string())));
+    variables.push(("KIT_GROUP", run.group.clone()));
+    run_script(script, "the command", &variables, Output::Value).await
+}
+
+/// Use of a script's standard output.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Output {
+    /// It is the script's result, and must not be empty.
+    Value,
+    Ignored,
+}
+
+/// Runs a script with these environment variables, and returns its output. Errors call it `name`, and end with its last error line.
+/// All its processes are killed when it ends, or the future is dropped.
+pub(crate) async fn run_script(
+    script: &Script,
+    name: &str,
+    variables: &[(&str, String)],
+    output_use: Output,
+) -> Result<String, String> {
+    let cannot = |why: &dyn std::fmt::Display| format!("cannot run {name}: {why}");
     let (shell, first_line) = kit_graph::shell_of(&script.text).map_err(|why| cannot(&why))?;
     let options = script.text[..first_line].split_whitespace().filter(|word| word.starts_with('-'));
     let rendered = script.render("", &Secrets::default()).map_err(|why| cannot(&why))?;
-    let numbers = [("KIT_COUNT", run.count), ("KIT_MIN", run.autoscale.min), ("KIT_MAX", run.autoscale.max)];
     let mut command = Command::new(shell.program());
     command.args(options).arg("-c").arg(rendered.script).current_dir("/").process_group(0);
-    command.env("KIT_GROUP", &run.group).envs(numbers.map(|(name, number)| (name, number.to_string())));
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command.envs(variables.iter().map(|(name, value)| (name, value))).stdin(Stdio::null()).stderr(Stdio::piped());
+    command.stdout(if output_use == Output::Value { Stdio::piped() } else { Stdio::null() });
     let mut child = command.spawn().map_err(|why| cannot(&why))?;
     let _group = ProcessGroup(child.id().and_then(|id| Pid::from_raw(i32::try_from(id).ok()?)));
     let errors = child.stderr.take().map(ErrorOutput::tail_only);
@@ -72,13 +93,13 @@ async fn command(script: &Script, run: &HookRun) -> Result<String, String> {
         stdout.take(MAX_BYTES as u64 + 1).read_to_end(&mut output).await.map_err(|why| cannot(&why))?;
     }
     if output.len() > MAX_BYTES {
-        return Err(format!("the command printed more than {MAX_BYTES} bytes"));
+        return Err(format!("{name} printed more than {MAX_BYTES} bytes"));
     }
     let output = String::from_utf8_lossy(&output);
     let why = match child.wait().await.map_err(|why| cannot(&why))? {
-        status if !status.success() => format!("the command failed ({status})"),
+        status if !status.success() => format!("{name} failed ({status})"),
         // A pipeline succeeds although its first command failed.
-        _ if output.trim().is_empty() => "the command printed nothing".to_owned(),
+        _ if output_use == Output::Value && output.trim().is_empty() => format!("{name} printed nothing"),
         _ => return Ok(output.into_owned()),
     };
     Err(match errors {

@@ -69,8 +69,8 @@ pub use operator::{
     AutoscaleReport, Bootstrapped, Change, ChangeKind, Changed, ChangedValue, ClusterView, ConditionGroup,
     ConditionReport, ControllerReport, ControllerStatus, CopiedFiles, DestroyOutcome, DestroyPlan, Destroyed, DryRun,
     Health, HistoryEntry, MachineReport, MemberReport, MemberState, NodeReport, Operator, PlannedChange, PlannedStep,
-    Progress, Quorum, QuorumForecast, Reached, Recovered, Recovery, Refusal, Report, ResourceReport, Revision, Row,
-    ServicesReport, VolumeReport, check_eviction, random_uid,
+    Progress, Quorum, QuorumForecast, Reached, Rebalancing, Recovered, Recovery, Refusal, Report, ResourceReport,
+    Revision, Row, ServicesReport, VolumeReport, check_eviction, random_uid,
 };
 pub use own_program::{OWN_PROGRAM, is_replaced, own_sha256};
 pub use providers::{ProviderAccess, provider_of};

@@ -171,6 +171,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: None,
         };
         fs::write(&path, serde_json::to_vec(&document).unwrap()).unwrap();

@@ -64,6 +64,7 @@ impl StatusCache {
 
 async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<ClusterStatus>, wanted: Arc<Notify>) {
     let mut reader = EventReader::new(&*operator.backend);
+    let mut others = EventReader::of_other_managers(&*operator.backend);
     let mut status = ClusterStatus::default();
     let mut events = VecDeque::new();
     loop {
@@ -78,12 +79,14 @@ async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<Clus
             }
             Err(error) => status.failed = Some(error.in_one_line()),
         }
-        match reader.new_events() {
-            Ok(new_events) if !new_events.is_empty() => {
-                for event in &new_events {
+        match reader.new_events().and_then(|own| Ok((own, others.new_events()?))) {
+            Ok((own, copied)) if !own.is_empty() || !copied.is_empty() => {
+                // Each manager's metrics count its own events, so that their sum is right.
+                for event in &own {
                     *status.counted.entry(level_name(event.report.level)).or_insert(0) += 1;
                 }
-                events.extend(new_events);
+                events.extend(own.into_iter().chain(copied));
+                events.make_contiguous().sort_by_key(|event: &EventRecord| event.wall_ms);
                 events.drain(..events.len().saturating_sub(MAX_EVENTS));
                 status.events = Arc::new(events.clone());
             }

@@ -88,8 +88,8 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
     ("bollard", &["kit-docker", "kit-swarm"]),
     ("reqwest", &["kit-loader", "kit-runtime"]),
     ("axum", &["kitc"]),
-    ("hyper", &["kitc", "kit-runtime"]),
-    ("hyper-util", &["kitc", "kit-runtime"]),
+    ("hyper", &["kitc", "kit-runtime", "kit-swarm"]),
+    ("hyper-util", &["kitc", "kit-runtime", "kit-swarm"]),
 ];
 
 /// Files that may use these paths.

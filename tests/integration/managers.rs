@@ -212,6 +212,7 @@ async fn form(manager: &Manager) -> Graph {
         disk: None,
         data_disk: None,
         spot: false,
+        health: false,
         join: None,
     };
     manager.write("boot.json", &serde_json::to_string(&made).expect("JSON"));

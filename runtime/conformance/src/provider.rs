@@ -101,6 +101,7 @@ fn request_of(world: &impl CloudWorld, id: &str, generation: u64, ip: u8, has_vo
         disk: None,
         data_disk: None,
         spot: false,
+        health: false,
         join: None,
     };
     let (content, ip) = (ContentHash::from("content"), Some(world.ip(ip)));

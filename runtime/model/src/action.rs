@@ -167,6 +167,33 @@ pub enum Action {
         /// The node.
         node: NodeId,
     },
+    /// Gives a service of the Swarm temporary settings that move its tasks, or takes them back.
+    ChangeService {
+        /// Name of the service.
+        service: String,
+        /// Expected version of the service, so that a change by its owner wins.
+        version: u64,
+        /// The change.
+        change: ServiceChange,
+    },
+}
+
+/// Change of a service. A label of the service records its own settings until they are restored, and `docker stack deploy` replaces both.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ServiceChange {
+    /// Replaces its tasks on this node. Each one stops when its successor on another node is healthy. The node must be paused: Docker
+    /// stops the task at once when an active node changes.
+    LeaveNode(NodeId),
+    /// Replaces all its tasks, so that the scheduler spreads them again.
+    Spread {
+        /// Number of tasks that are replaced at a time.
+        parallelism: u32,
+        /// True if each task stops only when its successor is healthy.
+        starts_first: bool,
+    },
+    /// Restores its own settings. No task restarts.
+    Restore,
 }
 
 /// Request for a new machine.
@@ -331,6 +358,8 @@ impl Action {
             Self::SetRole { .. } => "set role",
             Self::SetLabels { .. } => "set labels",
             Self::RemoveNode { .. } => "remove node",
+            Self::ChangeService { change: ServiceChange::Restore, .. } => "restore service",
+            Self::ChangeService { .. } => "move tasks",
         }
     }
 
@@ -339,7 +368,11 @@ impl Action {
     pub const fn is_for_swarm(&self) -> bool {
         matches!(
             self,
-            Self::SetAvailability { .. } | Self::SetRole { .. } | Self::SetLabels { .. } | Self::RemoveNode { .. }
+            Self::SetAvailability { .. }
+                | Self::SetRole { .. }
+                | Self::SetLabels { .. }
+                | Self::RemoveNode { .. }
+                | Self::ChangeService { .. }
         )
     }
 }

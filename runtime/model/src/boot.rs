@@ -33,6 +33,9 @@ pub struct BootDocument {
     /// joins as a new node.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub new_node: bool,
+    /// True if its group has a `health` script. The machine then asks the Swarm leader for it, at the end of each boot.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub health: bool,
     /// Directory where the volume of a stateful service is mounted. `None` for Docker's data directory. Kit leaves Docker alone on these machines.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub data: Option<String>,
@@ -104,6 +107,8 @@ pub enum BootReport {
     Rebalance(Generation),
     /// Stage of the boot of the machine with this generation. It is only shown, and changes no step.
     Stage(Generation, BootStage),
+    /// Result of the group's `health` script on the machine with this generation: the failure, or `None` if it has passed.
+    Health(Generation, Option<String>),
 }
 
 /// Stage of a boot that is slow or has failed.

@@ -10,14 +10,15 @@ use crate::autoscale::Scaling;
 use crate::identity::{
     Address, BootId, ClusterUid, ContentHash, Epoch, Generation, MachineId, RevisionId, SnapshotId, VolumeId,
 };
-use crate::inventory::Volume;
+use crate::inventory::{OwnershipTags, Volume};
+use crate::last_good::LastGood;
 use crate::service_guard::ServiceGuard;
 use crate::store::StateVersion;
 use crate::swarm::{Availability, NodeRole};
 use crate::ticket::Redemption;
 
 /// Newest format that this version reads. It writes the oldest one that has everything in the state: [`ClusterState::needed_format`].
-pub const STATE_FORMAT: u32 = 7;
+pub const STATE_FORMAT: u32 = 8;
 
 /// Maximum size in bytes. The cluster state is one label of a Swarm config, and Raft copies every write to each manager.
 pub const MAX_STATE_BYTES: usize = 16 << 10;
@@ -63,8 +64,8 @@ pub struct ClusterState {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub commits: BTreeMap<RevisionId, Commit>,
     /// Last revision that each group completely ran. Repairs use it while an update is stopped.
-    #[serde(default, with = "last_good", skip_serializing_if = "BTreeMap::is_empty")]
-    pub last_good: BTreeMap<String, RevisionId>,
+    #[serde(default, skip_serializing_if = "LastGood::is_empty")]
+    pub last_good: LastGood,
     /// Open operations. Each is committed before its requests are sent.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub operations: BTreeMap<Address, Operation>,
@@ -204,12 +205,15 @@ pub struct Operation {
     pub begun_wall_ms: u64,
 }
 
-/// Operations of many slots of one group. Thousands of workers are created with one write of a few bytes.
+/// Operations of many slots of one group. Thousands of workers are created or updated with one write of a few bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Batch {
-    /// Kind: creation or repair.
+    /// Kind: creation, repair or update.
     pub kind: OperationKind,
+    /// Progress of an update, which is called a wave. A group has at most one. `None` for the other kinds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stage: Option<WaveStage>,
     /// Group.
     pub group: String,
     /// Ascending ranges of slots that include both ends.
@@ -224,6 +228,20 @@ pub struct Batch {
     pub request_slot: u32,
     /// Start in milliseconds since 1970, by the clock of the controller.
     pub begun_wall_ms: u64,
+}
+
+/// Progress of a wave. The *successor* of a slot has the wave's generation, and its *former machine* has a lower one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum WaveStage {
+    /// The successors are created next to the former machines.
+    Surge,
+    /// The former nodes are drained. All of them were active before.
+    Drain,
+    /// The former machines are pending termination. A missing successor is created once its former machine is gone. There is no way back.
+    Terminate,
+    /// The former machines stay, and their nodes become active again.
+    Cancel,
 }
 
 /// Stopped rolling update.
@@ -445,6 +463,12 @@ impl Operation {
 }
 
 impl Batch {
+    /// Returns the stage, if it is a wave and the machine with these tags is a former one. The machine is in one of its slots.
+    #[must_use]
+    pub fn stage_of_former(&self, machine: &OwnershipTags) -> Option<WaveStage> {
+        self.stage.filter(|_| machine.generation < self.generation)
+    }
+
     /// Returns the addresses of its slots.
     pub fn addresses(&self) -> impl Iterator<Item = Address> + '_ {
         self.slots.iter().flat_map(|&(first, last)| first..=last).map(|slot| Address::of_slot(&self.group, slot))
@@ -464,7 +488,7 @@ impl ClusterState {
             revision,
             history: Vec::new(),
             commits: BTreeMap::new(),
-            last_good: BTreeMap::new(),
+            last_good: LastGood::default(),
             operations: BTreeMap::new(),
             batches: Vec::new(),
             redeemed: BTreeMap::new(),
@@ -482,14 +506,16 @@ impl ClusterState {
     }
 
     /// Returns the oldest format that has everything in this state. Format 2 has the orders of operators, format 3 stateful services, format 4
-    /// the reason of a stopped update, format 5 autoscaling, format 6 confirmed reboots and many groups, format 7 the Swarm's services.
+    /// the reason of a stopped update, format 5 autoscaling, format 6 confirmed reboots, format 7 the Swarm's services, format 8
+    /// waves, moves of services and many groups.
     #[must_use]
     pub fn needed_format(&self) -> u32 {
         match () {
+            () if self.waves().next().is_some() || self.guard.moving || self.last_good.has_ranges() => 8,
             () if !self.guard.is_empty() => 7,
             () if self.approvals.iter().any(|approval| matches!(approval, Approval::ReturnVolume { .. })) => 6,
             () if self.operations.values().any(|operation| operation.reboot_confirmed) => 6,
-            () if last_good::is_compact(&self.last_good) => 6,
+            () if self.last_good.has_many_groups() => 6,
             () if !self.scaling.is_empty() => 5,
             () if self.stopped_updates.values().any(|stopped| !stopped.why.is_empty()) => 4,
             () if !self.services.is_empty() => 3,
@@ -517,6 +543,24 @@ impl ClusterState {
         self.batches.iter().find(|batch| batch.group == address.group() && has_slot(batch))
     }
 
+    /// Returns the batches that update slots.
+    pub fn waves(&self) -> impl Iterator<Item = &Batch> {
+        self.batches.iter().filter(|batch| batch.stage.is_some())
+    }
+
+    /// Returns the wave of a slot, unless the slot has an operation of its own.
+    #[must_use]
+    pub fn wave_of(&self, address: &Address) -> Option<&Batch> {
+        self.batch_of(address).filter(|batch| batch.stage.is_some() && !self.operations.contains_key(address))
+    }
+
+    /// True if the machine may be terminated: its operation names it, or its wave has given up the former machines.
+    #[must_use]
+    pub fn is_pending_termination(&self, machine: &MachineId, tags: &OwnershipTags) -> bool {
+        self.operations.get(&tags.address).is_some_and(|operation| operation.pending_termination.contains(machine))
+            || self.wave_of(&tags.address).and_then(|wave| wave.stage_of_former(tags)) == Some(WaveStage::Terminate)
+    }
+
     /// Returns the open operation of `address`, if any. Join tickets are valid only for these.
     #[must_use]
     pub fn intent(&self, address: &Address) -> Option<Intent<'_>> {
@@ -532,8 +576,10 @@ impl ClusterState {
     pub fn operation(&self, address: &Address) -> Option<Operation> {
         let operation = self.operations.get(address).cloned();
         operation.or_else(|| {
-            let intent = self.intent(address)?;
-            Some(Operation::new(intent.kind, intent.generation, intent.revision.clone(), intent.begun_wall_ms))
+            let batch = self.batch_of(address)?;
+            let may_be_drained = batch.stage.is_some_and(|stage| stage != WaveStage::Surge);
+            let operation = Operation::new(batch.kind, batch.generation, batch.revision.clone(), batch.begun_wall_ms);
+            Some(Operation { availability: may_be_drained.then_some(Availability::Active), ..operation })
         })
     }
 
@@ -548,7 +594,7 @@ impl ClusterState {
     pub fn revisions(&self) -> impl Iterator<Item = &RevisionId> {
         std::iter::once(&self.revision)
             .chain(&self.history)
-            .chain(self.last_good.values())
+            .chain(self.last_good.revisions())
             .chain(self.operations.values().map(|operation| &operation.revision))
             .chain(self.batches.iter().map(|batch| &batch.revision))
     }
@@ -595,89 +641,5 @@ impl ClusterState {
             return Err(StateError::TooNew { format });
         }
         serde_json::from_slice(bytes).map_err(malformed)
-    }
-}
-
-/// Stored form of [`ClusterState::last_good`]: `{"GROUP": "REVISION"}`, or for many groups `{"REVISION": ["GROUP"]}`, because a revision
-/// has 71 bytes.
-mod last_good {
-    use std::collections::BTreeMap;
-
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use crate::identity::RevisionId;
-
-    type LastGood = BTreeMap<String, RevisionId>;
-
-    /// Maximum number of groups in the form that all versions of kitc read. They need about 3 KiB.
-    const MAX_PLAIN_GROUPS: usize = 32;
-
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Stored {
-        Plain(LastGood),
-        Compact(BTreeMap<RevisionId, Vec<String>>),
-    }
-
-    pub(super) fn is_compact(last_good: &LastGood) -> bool {
-        last_good.len() > MAX_PLAIN_GROUPS
-    }
-
-    pub(super) fn serialize<S: Serializer>(last_good: &LastGood, serializer: S) -> Result<S::Ok, S::Error> {
-        if !is_compact(last_good) {
-            return last_good.serialize(serializer);
-        }
-        let mut groups: BTreeMap<&RevisionId, Vec<&str>> = BTreeMap::new();
-        for (group, revision) in last_good {
-            groups.entry(revision).or_default().push(group);
-        }
-        groups.serialize(serializer)
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<LastGood, D::Error> {
-        let revisions = match Stored::deserialize(deserializer)? {
-            Stored::Plain(last_good) => return Ok(last_good),
-            Stored::Compact(revisions) => revisions,
-        };
-        let mut last_good = LastGood::new();
-        for (revision, groups) in revisions {
-            last_good.extend(groups.into_iter().map(|group| (group, revision.clone())));
-        }
-        Ok(last_good)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn with_groups(count: usize) -> ClusterState {
-        let revision = RevisionId::new(format!("sha256:{}", "a".repeat(64)));
-        let mut state = ClusterState::first("u".into(), revision.clone());
-        state.last_good = (0..count).map(|n| (format!("tenant{n}"), revision.clone())).collect();
-        state.format = state.needed_format();
-        state
-    }
-
-    #[test]
-    fn few_groups_keep_the_first_format() {
-        let stored: serde_json::Value = serde_json::from_slice(&with_groups(3).to_bytes().unwrap()).unwrap();
-        assert_eq!(stored["format"], 1);
-        assert_eq!(stored["last_good"]["tenant0"], stored["revision"]);
-    }
-
-    #[test]
-    fn many_groups_fit_and_are_read_again() {
-        let state = with_groups(300);
-        assert_eq!(state.format, 6);
-        assert_eq!(ClusterState::from_bytes(&state.to_bytes().unwrap()), Ok(state));
-    }
-
-    #[test]
-    fn many_groups_of_an_earlier_version_are_read() {
-        let state = with_groups(100);
-        let mut stored = serde_json::to_value(&state).unwrap();
-        stored["last_good"] = serde_json::to_value(&state.last_good).unwrap();
-        assert_eq!(ClusterState::from_bytes(&serde_json::to_vec(&stored).unwrap()), Ok(state));
     }
 }

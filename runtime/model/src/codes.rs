@@ -99,6 +99,8 @@ pages! {
     "KIT7091": "an update waits for a service",
     "KIT7092": "an update stopped because a service did not recover",
     "KIT7093": "a drain may end a service permanently",
+    "KIT7094": "an update waits for the health script",
+    "KIT7095": "no capacity for additional machines",
 }
 
 #[cfg(test)]

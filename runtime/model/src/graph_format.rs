@@ -4,7 +4,8 @@ use kit_graph::{Graph, Properties};
 
 /// Names of the fields that the standard library got after format 5, each with the [`crate::STATE_FORMAT`] of the first version that knows
 /// it. A new field must be optional, so that a graph without it stays the same.
-pub const NEWER_FIELDS: &[(&str, u32)] = &[("start_timeout", 6), ("service_timeout", 7)];
+pub const NEWER_FIELDS: &[(&str, u32)] =
+    &[("start_timeout", 6), ("service_timeout", 7), ("max_surge", 8), ("health", 8)];
 
 /// Returns the field of `graph` that needs the newest format, with that format. `None` if it has none of [`NEWER_FIELDS`].
 #[must_use]
@@ -16,7 +17,10 @@ pub fn newest_field(graph: &Graph) -> Option<(&'static str, u32)> {
         records.extend(group.members().iter().map(|member| &member.machine));
         records.extend(group.members().iter().filter_map(|member| member.volume.as_deref()));
     }
-    let used = NEWER_FIELDS.iter().filter(|(name, _)| records.iter().any(|record| has_field(record, name)));
+    // A stateful service, which has `run`, has always had its own `health`.
+    let is_new = |record: &Properties, name: &str| name != "health" || !record.contains_key("run");
+    let is_used = |name: &str| records.iter().any(|record| has_field(record, name) && is_new(record, name));
+    let used = NEWER_FIELDS.iter().filter(|(name, _)| is_used(name));
     used.max_by_key(|(_, format)| format).copied()
 }
 

@@ -15,6 +15,7 @@ mod graph_format;
 mod guarded_call;
 mod identity;
 mod inventory;
+mod last_good;
 mod metadata;
 mod plan;
 mod policy;
@@ -30,7 +31,9 @@ mod workload;
 
 pub use ipnet::IpNet;
 
-pub use action::{Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome};
+pub use action::{
+    Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome, ServiceChange,
+};
 pub use autoscale::{Autoscale, HOOK_TIMEOUT_MS, Hook, HookRun, Scaling};
 pub use boot::{
     BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders,
@@ -40,6 +43,7 @@ pub use clock::Now;
 pub use cluster_state::{
     Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState, MAX_STATE_BYTES, Operation,
     OperationKind, STATE_FORMAT, ServiceMember, ServiceStage, StateError, StoppedUpdate, Versioned, VolumeSource,
+    WaveStage,
 };
 pub use codes::{ConditionPage, REASONS};
 pub use constraint::{Constraint, ENGINE_LABELS, NODE_LABELS, NodeAttributes};
@@ -55,6 +59,7 @@ pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource, LoadBalancer, Machine,
     MachineState, OwnershipTags, Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
 };
+pub use last_good::LastGood;
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
 pub use policy::Policy;
@@ -72,4 +77,6 @@ pub use traits::{
     Admission, LeaderDetector, NewHost, Provider, ProviderError, StateStore, StepLog, SwarmControl, VOLUME,
 };
 pub use wording::Wording;
-pub use workload::{BUDGET_LABEL, DrainHazard, ServiceMode, SwarmService, Task, TaskState, Workload};
+pub use workload::{
+    BUDGET_LABEL, DrainHazard, ORDER_LABEL, START_FIRST, ServiceMode, SwarmService, Task, TaskState, Workload,
+};

@@ -344,6 +344,28 @@ pub enum Condition {
         left_ms: u64,
     },
     ServiceHarmed(ServiceHarm),
+    /// A service with [`crate::ORDER_LABEL`] still runs on a paused node. In `left_ms`, the update stops.
+    MovingTasks {
+        service: String,
+        left_ms: u64,
+    },
+    /// A node stays paused until a service has its own settings again.
+    RestoringService {
+        service: String,
+    },
+    /// The group's `health` script has not passed on a new machine yet. In `left_ms`, the update stops.
+    HealthCheck {
+        why: String,
+        left_ms: u64,
+    },
+    /// The provider refuses the successors of a wave, with this error.
+    NoSurge {
+        why: String,
+    },
+    /// A wave is cancelled, and waits until none of its requests can arrive late.
+    WaveCancelled {
+        left_ms: u64,
+    },
     ServiceWouldEnd {
         service: String,
         why: String,
@@ -439,7 +461,7 @@ impl Condition {
             Self::AfterElection { .. } => "KIT7027",
             Self::Rebooting { .. } => "KIT7028",
             Self::Stabilizing { .. } => "KIT7029",
-            Self::OutcomeUnknown { .. } => "KIT7030",
+            Self::OutcomeUnknown { .. } | Self::WaveCancelled { .. } => "KIT7030",
             Self::WouldLoseQuorum { .. } => "KIT7031",
             Self::StaleVoter { .. } => "KIT7032",
             Self::AnotherDisrupted { .. } => "KIT7033",
@@ -478,7 +500,13 @@ impl Condition {
             Self::WrongIp { .. } => "KIT7074",
             Self::SetupRunning { .. } => "KIT7081",
             Self::HostBusy { .. } => "KIT7082",
-            Self::TasksUnknown { .. } | Self::ServiceBudget { .. } | Self::WaitingForTasks { .. } => "KIT7091",
+            Self::TasksUnknown { .. }
+            | Self::ServiceBudget { .. }
+            | Self::WaitingForTasks { .. }
+            | Self::MovingTasks { .. }
+            | Self::RestoringService { .. } => "KIT7091",
+            Self::HealthCheck { .. } => "KIT7094",
+            Self::NoSurge { .. } => "KIT7095",
             Self::ServiceHarmed(_) => "KIT7092",
             Self::ServiceWouldEnd { .. } => "KIT7093",
             Self::ServiceDown { .. } => "KIT7058",
@@ -695,6 +723,27 @@ impl fmt::Display for Condition {
             ),
             Self::ServiceWouldEnd { service, why } => {
                 write!(f, "its drain may end service {service} permanently: {why}. Change the service, or allow that")
+            }
+            Self::MovingTasks { service, left_ms } => write!(
+                f,
+                "service {service} starts on another node first; the update stops if it does not run there in {}",
+                after(left_ms)
+            ),
+            Self::RestoringService { service } => {
+                write!(f, "stays paused until service {service} has its own settings again")
+            }
+            Self::HealthCheck { why, left_ms } => {
+                write!(f, "{why}; the update stops if it does not pass in {}", after(left_ms))
+            }
+            Self::NoSurge { why } => {
+                write!(f, "no capacity for additional machines ({why}), so Kit removes the old ones first")
+            }
+            Self::WaveCancelled { left_ms } => {
+                write!(
+                    f,
+                    "the update of these machines is cancelled; a request may still arrive for {}",
+                    after(left_ms)
+                )
             }
             Self::WaitingForRemoval { surplus } => write!(f, "waiting until {surplus} is removed"),
             Self::NodeStillReady { node } => write!(f, "waiting until the Swarm reports node {node} as down"),

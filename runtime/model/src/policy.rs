@@ -89,7 +89,7 @@ impl Default for Policy {
             recovery_after_ms: 60_000,
             recovery_stagger_ms: 60_000,
             max_open_operations: 24,
-            max_batches: 12,
+            max_batches: 24,
             max_requests: 500,
             backoff_ms: 5_000,
             backoff_max_ms: 120_000,

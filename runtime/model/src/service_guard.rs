@@ -23,6 +23,9 @@ pub struct ServiceGuard {
     /// True if an operator has allowed drains that may end a service permanently. It lasts until the cluster is up to date.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub may_end: bool,
+    /// True while a service may have Kit's temporary settings for a move, so that each leader looks for them and restores the service.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub moving: bool,
     /// The harm that has stopped all voluntary disruptions. A resume or a new revision continues them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stopped: Option<ServiceHarm>,

@@ -108,6 +108,10 @@ pub struct GroupSpec {
     pub members: Vec<Address>,
     /// Maximum number of unavailable members in a rolling update.
     pub max_unavailable: Amount,
+    /// Maximum number of additional machines in a rolling update. Only workers with a count can have any.
+    pub max_surge: Amount,
+    /// Script that must pass on each new machine of a rolling update.
+    pub health: Option<Arc<Script>>,
     /// Time for the tasks of a drained node to move.
     pub drain_ms: u64,
     /// Time for services to have their tasks again after a drain, and after an update. Then the update stops.
@@ -542,16 +546,26 @@ fn group_of(
     }
     let fields = &group.role.properties;
     let update = fields.get("update");
-    let max_unavailable = match update.and_then(|update| update.get("max_unavailable")) {
-        None if role == Role::Stateful => Amount::Count(1),
-        None => Amount::Percent(25),
+    let amount = |name: &str, default: Amount| match update.and_then(|update| update.get(name)) {
+        None | Some(Value::Null) => Ok(default),
         Some(Value::Int(count)) => {
-            Amount::Count(u32::try_from(*count).map_err(|_| error("max_unavailable is out of range".to_owned()))?)
+            u32::try_from(*count).map(Amount::Count).map_err(|_| error(format!("{name} is out of range")))
         }
         Some(Value::String(text)) => {
-            Amount::Percent(parse_percent(text).map_err(|wrong| error(format!("max_unavailable: {wrong}")))?)
+            parse_percent(text).map(Amount::Percent).map_err(|wrong| error(format!("{name}: {wrong}")))
         }
-        Some(_) => return Err(error("max_unavailable: expected a number or a percentage".to_owned())),
+        Some(_) => Err(error(format!("{name}: expected a number or a percentage"))),
+    };
+    let max_unavailable =
+        amount("max_unavailable", if role == Role::Stateful { Amount::Count(1) } else { Amount::Percent(25) })?;
+    let can_surge = role == Role::Worker && !matches!(group.population, Population::Members(_));
+    let max_surge = if can_surge { amount("max_surge", max_unavailable)? } else { Amount::Count(0) };
+    let health = match fields.get("health") {
+        Some(Value::Script(script)) if role != Role::Stateful => {
+            check_script("health", script).map_err(error)?;
+            Some(Arc::new(Script::clone(script)))
+        }
+        _ => None,
     };
     let duration = |value: Option<&Value>, name: &str, default: u64| match value {
         None | Some(Value::Null) => Ok(default),
@@ -631,6 +645,8 @@ fn group_of(
         count,
         members: addresses,
         max_unavailable,
+        max_surge,
+        health,
         drain_ms: duration(update.and_then(|update| update.get("drain")), "drain", DRAIN_MS)?,
         service_timeout_ms: duration(
             update.and_then(|update| update.get("service_timeout")),
@@ -655,20 +671,22 @@ fn service_of(fields: &Properties) -> Result<ServiceSpec, String> {
         scripts.get(name).ok_or_else(|| format!("the script {name} is missing"))?;
     }
     for name in ServiceScripts::NAMES {
-        let Some(script) = scripts.get(name) else { continue };
-        if let Some(secret) = script.secrets().first() {
-            return Err(format!(
-                "the script {name} reads the secret {secret}: only `setup` can do so, and write it to a file"
-            ));
-        }
-        let mut runtime_field = None;
-        script.variables.values().for_each(|value| value.each_ref(&mut |name| runtime_field = Some(name.to_owned())));
-        if let Some(field) = runtime_field {
-            return Err(format!("the script {name} reads {field}, which only `setup` can do"));
-        }
+        scripts.get(name).map_or(Ok(()), |script| check_script(name, script))?;
     }
     let data = fields.get("data").and_then(Value::as_str).ok_or("data is missing")?.to_owned();
     Ok(ServiceSpec { data, scripts })
+}
+
+/// Checks that a script other than `setup` reads no secret and no runtime field.
+fn check_script(name: &str, script: &Script) -> Result<(), String> {
+    if let Some(secret) = script.secrets().first() {
+        return Err(format!(
+            "the script {name} reads the secret {secret}: only `setup` can do so, and write it to a file"
+        ));
+    }
+    let mut runtime_field = None;
+    script.variables.values().for_each(|value| value.each_ref(&mut |name| runtime_field = Some(name.to_owned())));
+    runtime_field.map_or(Ok(()), |field| Err(format!("the script {name} reads {field}, which only `setup` can do")))
 }
 
 #[cfg(test)]

@@ -45,7 +45,7 @@ const ON_HOSTS: &[(&str, &str)] = &[
     ("the machine of node * is terminated", "the host is another node now"),
     ("the node of machine * did not join", "its node did not join"),
     ("the first manager * was terminated", "Docker was stopped on the first manager"),
-    ("the new machine * is gone again", "Docker is stopped again"),
+    ("machine * was created only recently", "the host was set up only recently"),
     ("machine * must be terminated", "Docker must stop"),
     ("machine * of the only manager must be replaced", "Docker must restart on the only manager"),
     ("machine * ended before it was ready", "Docker was stopped before its node was ready"),

@@ -7,11 +7,18 @@ use std::sync::Arc;
 use kit_graph::parse_percent;
 use serde::{Deserialize, Serialize};
 
-use crate::identity::NodeId;
+use crate::action::{Action, ServiceChange};
+use crate::identity::{Address, NodeId};
 use crate::spec::Amount;
 
 /// Label of a service with its disruption budget: a number of tasks, or a percentage. With `100%`, Kit never waits for the service.
 pub const BUDGET_LABEL: &str = "kit.max-unavailable";
+
+/// Label of a service that Kit may change before a drain. With the value [`START_FIRST`], a new task is healthy before the old one stops.
+pub const ORDER_LABEL: &str = "kit.drain-order";
+
+/// The value of [`ORDER_LABEL`] that allows that, named as in Docker's `update_config.order`. The default is `stop-first`.
+pub const START_FIRST: &str = "start-first";
 
 /// Budget of a service without a valid [`BUDGET_LABEL`].
 const DEFAULT_BUDGET: Amount = Amount::Percent(25);
@@ -34,10 +41,18 @@ pub enum Workload {
 pub struct SwarmService {
     /// Unique name, such as `shop_web`.
     pub name: String,
+    /// Version. An update must name it.
+    pub version: u64,
     /// Its mode.
     pub mode: ServiceMode,
     /// Value of [`BUDGET_LABEL`], as its owner wrote it.
     pub budget_label: Option<String>,
+    /// Value of [`ORDER_LABEL`], as its owner wrote it.
+    pub order_label: Option<String>,
+    /// While it has Kit's temporary settings, the nodes that they exclude. [`Self::eligible`] ignores them.
+    pub leaving: Option<BTreeSet<NodeId>>,
+    /// True while Docker rolls out an update of it, or rolls one back.
+    pub is_updating: bool,
     /// Nodes that fit its constraints and platforms, in any state. `None` if all do.
     pub eligible: Option<BTreeSet<NodeId>>,
     /// Keys of its constraints with `==`, such as `node.hostname` or `node.labels.disk`.
@@ -134,8 +149,12 @@ impl SwarmService {
     pub fn new(name: impl Into<String>, mode: ServiceMode) -> Self {
         Self {
             name: name.into(),
+            version: 0,
             mode,
             budget_label: None,
+            order_label: None,
+            leaving: None,
+            is_updating: false,
             eligible: None,
             required_keys: Vec::new(),
             max_per_node: None,
@@ -154,6 +173,38 @@ impl SwarmService {
     #[must_use]
     pub fn invalid_budget(&self) -> Option<&str> {
         self.budget_label.as_deref().filter(|label| parse_budget(label).is_none())
+    }
+
+    /// True if Kit moves its tasks before a drain. An update of a service whose last one is paused would roll out the failed version.
+    #[must_use]
+    pub fn starts_first(&self) -> bool {
+        self.order_label.as_deref() == Some(START_FIRST)
+            && matches!(self.mode, ServiceMode::Replicated(_))
+            && self.hazard != Some(DrainHazard::PausedUpdate)
+    }
+
+    /// Returns its [`ORDER_LABEL`] if that is no order.
+    #[must_use]
+    pub fn invalid_order(&self) -> Option<&str> {
+        self.order_label.as_deref().filter(|label| ![START_FIRST, "stop-first"].contains(label))
+    }
+
+    /// True if Kit's temporary settings exclude `node`.
+    #[must_use]
+    pub fn is_leaving(&self, node: &NodeId) -> bool {
+        self.leaving.as_ref().is_some_and(|nodes| nodes.contains(node))
+    }
+
+    /// Returns its address in requests and events, such as `service/shop_web`.
+    #[must_use]
+    pub fn address(&self) -> Address {
+        Address::new(format!("service/{}", self.name))
+    }
+
+    /// Returns the request for a change of this version.
+    #[must_use]
+    pub fn action(&self, change: ServiceChange) -> Action {
+        Action::ChangeService { service: self.name.clone(), version: self.version, change }
     }
 
     /// True if its constraints allow tasks on `node`.

@@ -120,9 +120,42 @@ impl<'a> ServiceHealth<'a> {
         }
     }
 
+    pub(crate) fn tasks_by_node(&self) -> impl Iterator<Item = (&'a NodeId, u32)> {
+        self.by_node.iter().map(|(node, tasks)| (*node, *tasks))
+    }
+
+    /// True if it starts first, and still needs its tasks on `node`. Without another node that fits, it cannot leave.
+    #[must_use]
+    pub fn must_leave(&self, node: &NodeId) -> bool {
+        if !self.service.starts_first() {
+            return false;
+        }
+        let runs_here = |task: &&Task| task.state == TaskState::Running && task.node.as_ref() == Some(node);
+        let here = count(self.service.tasks.iter().filter(runs_here));
+        here > 0
+            && self.running.saturating_sub(here) < self.wanted
+            && (self.service.is_leaving(node) || self.destinations_with_room().any(|other| other.id != *node))
+    }
+
+    /// Returns why it has not left a node in time.
+    #[must_use]
+    pub fn failed_move(&self) -> ServiceShortage {
+        let why = match self.service.tasks.iter().rev().find_map(|task| task.error.as_ref()) {
+            _ if self.service.leaving.is_none() => "an update of it is still running, so Kit cannot move it".to_owned(),
+            Some(error) => format!("it does not start on another node: {error}"),
+            None => "it does not become healthy on another node".to_owned(),
+        };
+        ServiceShortage { why: Some(why), ..self.shortage() }
+    }
+
     /// Nodes that accept its tasks.
     pub(crate) fn destinations(&self) -> impl Iterator<Item = &'a Node> {
         self.destinations.iter().copied()
+    }
+
+    /// Nodes that accept another task of it, as far as Kit can tell. It does not know their CPUs, memory and ports.
+    pub(crate) fn destinations_with_room(&self) -> impl Iterator<Item = &'a Node> {
+        self.destinations().filter(|node| self.service.max_per_node.is_none_or(|max| self.tasks_on(&node.id) < max))
     }
 
     /// Returns the number of its tasks on the fullest node, once they are spread over `nodes` nodes.
@@ -157,6 +190,9 @@ impl<'a> ServiceHealth<'a> {
         // With too few nodes left, the tasks crowd on one, and its drain takes them all.
         let all = count(self.destinations());
         let away = count(wave.iter().copied().chain([node]).filter(|node| self.service.fits(&node.id)));
+        if self.service.starts_first() && away >= all {
+            return false;
+        }
         self.most_per_node(all.saturating_sub(away)) <= self.budget().max(self.most_per_node(all.saturating_sub(1)))
     }
 

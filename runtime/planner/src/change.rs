@@ -233,6 +233,8 @@ pub fn commit_revision(
     next.stopped_updates.clear();
     (next.guard.stopped, next.guard.may_end) = (None, false);
     next.scaling = kept_counts(state, committed, new);
+    let groups = committed.groups.keys().chain(new.groups.keys());
+    next.last_good = state.last_good.for_groups(groups, |group| !committed.groups.contains_key(group));
     next.format = next.needed_format();
     Ok(next)
 }
@@ -297,7 +299,7 @@ pub fn resume(state: &ClusterState, spec: &Spec, what: &Resume) -> Result<Cluste
     for address in what.addresses() {
         // A removed node that waits for this approval has no record.
         let known = spec.content_of(address).is_some()
-            || (what.outages.contains(address) && state.last_good.contains_key(address.group()))
+            || (what.outages.contains(address) && state.last_good.get(address.group()).is_some())
             || spec.volume(address).is_some()
             || state.operations.contains_key(address)
             || state.failures.contains_key(address)
@@ -832,9 +834,9 @@ mod tests {
         let old = managers_with(r#"{"network": {"$ref": "net"}}"#);
         let moved = managers_with(r#"{"network": {"$ref": "vpc"}}"#);
         let mut state = state_of(&moved);
-        state.last_good.insert("managers".to_owned(), old.revision.clone());
+        state.last_good = [("managers".to_owned(), Some(old.revision.clone()))].into_iter().collect();
         assert!(commit(&state, &moved.revision, &moved, &old).is_ok());
-        state.last_good.insert("managers".to_owned(), moved.revision.clone());
+        state.last_good = [("managers".to_owned(), Some(moved.revision.clone()))].into_iter().collect();
         assert!(matches!(commit(&state, &moved.revision, &moved, &old), Err(ChangeRefused::Network { .. })));
     }
 

@@ -165,6 +165,9 @@ impl<'a> Observed<'a> {
             }
             None | Some([]) => return not_ready("no machine".to_owned()),
             Some([machine]) => *machine,
+            Some(machines) if address.slot().is_some() && machines.iter().any(|it| self.serves(address, it)) => {
+                return Some((DriftKind::Outdated, format!("one of its {} machines will be removed", machines.len())));
+            }
             Some(machines) => return not_ready(format!("{} machines are running", machines.len())),
         };
         if machine.state != MachineState::Running {
@@ -194,6 +197,13 @@ impl<'a> Observed<'a> {
         (!is_current).then(|| (DriftKind::Outdated, format!("machine {} is outdated", machine.id)))
     }
 
+    /// True if a machine runs with a ready node.
+    fn serves(&self, address: &Address, machine: &Machine) -> bool {
+        let is_ready =
+            |node: &&Node| node.state == NodeState::Ready && node.generation == Some(machine.ownership.generation);
+        machine.state == MachineState::Running && self.nodes.get(address).into_iter().flatten().any(is_ready)
+    }
+
     fn service_drift(&self, address: &Address, machine: &Machine) -> Option<(DriftKind, String)> {
         let report = self.services.and_then(|services| services.get(address));
         match report.filter(|report| report.generation == machine.ownership.generation) {
@@ -210,6 +220,9 @@ impl<'a> Observed<'a> {
         let node = match self.nodes.get(address).map(Vec::as_slice) {
             None | Some([]) => return not_ready("node has not joined the Swarm yet".to_owned()),
             Some([node]) => *node,
+            Some(_) if address.slot().is_some() && self.serves(address, machine) => {
+                return Some((DriftKind::Outdated, "the node of its former machine is being removed".to_owned()));
+            }
             Some(nodes) => return not_ready(format!("{} nodes in the Swarm", nodes.len())),
         };
         // The Swarm reports the node of the former machine as ready until it misses its heartbeats.

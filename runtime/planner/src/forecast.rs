@@ -43,7 +43,7 @@ impl ServiceForecast {
         let groups = spec.groups.values().filter(|it| it.tasks && matches!(it.role, Role::Manager | Role::Worker));
         let new_nodes = groups.flat_map(|group| group.addresses()).filter(|address| !known.contains(address)).count();
         let mut forecast = Self::default();
-        for health in service_health(swarm, services, |_| false).iter().filter(|health| health.running > 0) {
+        for health in service_health(swarm, services, |_| false).iter().filter(|health| expected(health) > 0) {
             let name = health.service.name.clone();
             match effect_on(health, &leaving, new_nodes, spec) {
                 Some((effect, ends)) => {
@@ -60,6 +60,11 @@ impl ServiceForecast {
     pub fn needing_approval(&self) -> impl Iterator<Item = &AffectedService> {
         self.affected.iter().filter(|service| service.needs_approval)
     }
+}
+
+/// Returns the number of tasks that run, or will when the change begins: Kit waits for those that start.
+const fn expected(health: &ServiceHealth<'_>) -> u32 {
+    health.wanted - health.broken()
 }
 
 /// Returns what happens to a service, and whether it may end permanently. `None` if it stays within its budget.
@@ -80,22 +85,34 @@ fn effect_on(health: &ServiceHealth<'_>, leaving: &[&Node], new_nodes: usize, sp
         (_, 1) => "global, 1 node".to_owned(),
         (_, nodes) => format!("global, {nodes} nodes"),
     };
-    let staying = health.destinations().filter(|node| !is_removed(node)).count();
-    if staying <= 1 && !is_removed(fullest) && health.tasks_on(&fullest.id) >= health.running {
+    let surges = |node: &Node| {
+        let group = node.address.as_ref().and_then(|address| spec.group_of(address));
+        ids.contains(&node.id) && !is_removed(node) && group.is_some_and(|group| group.max_surge.of(group.count) > 0)
+    };
+    // A successor is one more node that fits, if no node that is replaced lacks one.
+    let replaced = || health.destinations().filter(|node| ids.contains(&node.id) && !is_removed(node));
+    let has_successors = replaced().next().is_some() && replaced().all(surges);
+    let staying = health.destinations().filter(|node| !is_removed(node)).count() + usize::from(has_successors);
+    let room = u32::try_from(staying.saturating_sub(usize::from(!is_removed(fullest)))).unwrap_or(u32::MAX);
+    if health.service.starts_first()
+        && room.saturating_mul(health.service.max_per_node.unwrap_or(u32::MAX)) >= health.wanted
+    {
+        return None;
+    }
+    if staying <= 1 && !is_removed(fullest) && health.tasks_on(&fullest.id) >= expected(health) {
         return Some((format!("({size}, pinned to {address}) stops during that node's update"), false));
     }
     // The tasks of the first node crowd on the others, and a later drain takes them together.
-    let replaced = health.destinations().filter(|node| ids.contains(&node.id) && !is_removed(node)).count();
     let others = u32::try_from(staying.saturating_sub(1)).unwrap_or(u32::MAX);
-    let crowded = if replaced > 1 { health.most_per_node(others) } else { 0 };
+    let crowded = if replaced().count() > 1 { health.most_per_node(others) } else { 0 };
     let lost = health.tasks_on(&fullest.id).max(crowded);
     let place = match lost > health.tasks_on(&fullest.id) {
         true => format!(", only {staying} nodes fit"),
         false if lost > 1 => format!(", {lost} on {address}"),
-        false if health.running < health.wanted => format!(", {} running", health.running),
+        false if expected(health) < health.wanted => format!(", {} running", expected(health)),
         false => String::new(),
     };
-    if lost >= health.running {
+    if lost >= expected(health) {
         Some((format!("({size}{place}) is down while it starts on another node"), false))
     } else {
         (lost > health.budget()).then(|| (format!("({size}{place}) loses {lost} tasks at a time"), false))

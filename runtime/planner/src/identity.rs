@@ -78,7 +78,11 @@ impl<'a> LiveMachines<'a> {
             return Some(claim.generation);
         }
         // Its engine has lost Kit's labels, for example because a person wrote `daemon.json` again.
-        let machine = self.newest_of(member)?;
+        let at_its_ip =
+            node.ip.and_then(|ip| self.by_ip.get(&ip).copied()).filter(|it| it.ownership.address == *member);
+        // The newest machine of a slot may be the successor of this node's.
+        let is_slot = member.slot().is_some() && node.ip.is_some();
+        let machine = at_its_ip.or_else(|| self.newest_of(member).filter(|it| !is_slot || it.ip.is_none()))?;
         let runs_there = node.state == NodeState::Ready || node.ip.is_none() || node.ip == machine.ip;
         runs_there.then_some(machine.ownership.generation)
     }

@@ -16,6 +16,7 @@ mod operator;
 mod outlook;
 mod plan;
 mod quorum;
+mod rebalance;
 mod reconcile_state;
 mod reconciler;
 mod repair;
@@ -45,7 +46,7 @@ pub use operator::{
 pub use outlook::{MAX_REPORT_AGE_MS, Next, Outlook, Promise, outlook};
 pub use plan::{has_labels_of, membership, memberships, plan, service_reports};
 pub use quorum::{Voters, majority};
-pub use reconcile_state::ReconcileState;
-pub use reconcile_state::RetryTracker;
+pub use rebalance::{RebalanceObstacle, UnevenService, uneven_services};
+pub use reconcile_state::{ReconcileState, RetryTracker};
 pub use reconciler::{ControllerRole, GroupStatus, MemberStatus, Reconciler, Status};
 pub use repair::machine_request;

@@ -88,9 +88,9 @@ impl<'a> ObservedState<'a> {
 }
 
 impl<'a> ObservedMember<'a> {
-    /// Returns the health of this member. Of several machines, the last one counts for volume and node.
+    /// Returns the health of this member. Of several machines, the newest one counts for volume and node.
     pub(crate) fn assess(&self, role: Role, has_volume: bool) -> MemberHealth {
-        let machine = self.live().last();
+        let machine = self.newest();
         let volume = match (self.volume().map(|volume| &volume.state), machine) {
             _ if !has_volume => VolumeHealth::NotNeeded,
             (Some(VolumeState::Held(holder)), Some(machine)) if holder.machine == machine.id => {
@@ -128,6 +128,17 @@ impl<'a> ObservedMember<'a> {
     /// Machines that are not terminated.
     pub(crate) fn live(&self) -> impl Iterator<Item = &'a Machine> + '_ {
         self.machines.iter().copied().filter(|machine| !machine.state.is_terminal())
+    }
+
+    /// The newest machine that is not terminated.
+    pub(crate) fn newest(&self) -> Option<&'a Machine> {
+        self.live().max_by_key(|machine| machine.ownership.generation)
+    }
+
+    /// True if a machine of a slot runs, with a ready node if its role has one.
+    pub(crate) fn serves(&self, machine: &Machine, role: Role) -> bool {
+        machine.state == MachineState::Running
+            && (role == Role::Plain || self.node_of(machine).is_some_and(|node| node.state == NodeState::Ready))
     }
 
     /// The newest terminated machine. A recovery does not change the generation; there, the token names the replaced machine.
@@ -404,7 +415,7 @@ impl Specs {
     #[must_use]
     pub fn missing(&self, state: &ClusterState) -> Vec<RevisionId> {
         let needed = std::iter::once(&state.revision)
-            .chain(state.last_good.values())
+            .chain(state.last_good.revisions())
             .chain(state.operations.values().map(|operation| &operation.revision))
             .chain(state.batches.iter().map(|batch| &batch.revision))
             .chain(self.unfinished(state));

@@ -3,9 +3,14 @@
 //! | file | content |
 //! | --- | --- |
 //! | `plan/member.rs` | the next step of one member or slot: its volume, its machine, its node |
+//! | `plan/volume.rs` | the volume of a member |
+//! | `plan/node_settings.rs` | labels and availability of a node |
+//! | `plan/surplus.rs` | a member or slot with several machines |
 //! | `plan/disruption.rs` | when a manager may be rebooted, demoted or terminated |
 //! | `plan/wave.rs` | when a node may be drained, and when its services have recovered |
+//! | `plan/drain.rs` | the drain of a node, and services that leave it first |
 //! | `plan/groups.rs` | rolling updates, and slots of groups with a count |
+//! | `plan/slot_wave.rs` | the update of many slots at once |
 //! | `plan/autoscale.rs` | the count of groups with a range |
 //! | `plan/host.rs` | hosts that do not answer, and that Kit cannot replace |
 //! | `plan/data_volume.rs` | the second volume of a worker |
@@ -18,15 +23,20 @@
 mod autoscale;
 mod data_volume;
 mod disruption;
+mod drain;
 mod groups;
 mod host;
 mod load_balancer;
 mod member;
+mod node_settings;
 mod reboot;
 mod removal;
 mod service;
+mod slot_wave;
 mod start;
 mod state_update;
+mod surplus;
+mod volume;
 mod wave;
 
 use std::cell::{Cell, OnceCell};
@@ -36,11 +46,11 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, Availability, BlockedCondition, ClusterState, Condition, ControllerIdentity, GroupSpec,
-    Inventory, Machine, MachineState, MemberSpec, Node, NodeState, Now, OperationKind, Plan, Policy, RevisionId, Risk,
-    Role, Spec, Step, StoppedUpdate, SwarmView,
+    Inventory, Machine, MachineState, MemberSpec, Node, NodeId, NodeState, Now, OperationKind, Plan, Policy,
+    RevisionId, Risk, Role, Spec, Step, StoppedUpdate, SwarmView, WaveStage,
 };
 
-pub use self::member::has_labels_of;
+pub use self::node_settings::has_labels_of;
 pub use self::service::{membership, memberships, service_reports};
 use self::state_update::{StateUpdate, WORKER_LIMIT};
 pub(crate) use self::state_update::{order_limit, state_limit};
@@ -80,6 +90,8 @@ struct PlanInput<'a> {
     removed_workers: OnceCell<GroupSpec>,
     /// Health of the Swarm's services, once it is needed.
     services: OnceCell<Vec<ServiceHealth<'a>>>,
+    /// Addresses of the nodes that the running update has created, once they are needed.
+    updated_nodes: OnceCell<BTreeMap<&'a NodeId, &'a Address>>,
     reads_tasks: Cell<bool>,
 }
 
@@ -94,6 +106,8 @@ struct Planner<'s> {
     stopped_managers: BTreeSet<Address>,
     /// Nodes that this plan starts to disrupt voluntarily, in a Swarm with services.
     wave: Vec<&'s Node>,
+    /// Paused nodes that this plan wants to be active again.
+    staying: BTreeSet<&'s NodeId>,
 }
 
 /// A member or slot with its configuration and its observed machines, volumes and nodes.
@@ -169,6 +183,7 @@ pub(crate) fn plan_observed(
         pinned_ips: OnceCell::new(),
         removed_workers: OnceCell::new(),
         services: OnceCell::new(),
+        updated_nodes: OnceCell::new(),
         reads_tasks: Cell::new(false),
     };
     let mut planner = Planner::new(&input);
@@ -214,6 +229,11 @@ impl PlanInput<'_> {
     /// Returns the time until the Swarm's node states are reliable after the last election.
     fn election_left_ms(&self) -> u64 {
         self.timer(self.policy.after_election_ms, self.reconcile_state.elected_for(self.now))
+    }
+
+    /// Returns the time until no request of this leader or an earlier one can arrive without an answer.
+    fn settle_left_ms(&self) -> u64 {
+        self.timer(self.policy.settle_ms, self.reconcile_state.answered_for(self.now))
     }
 
     /// Checks that a healthy member has been so for long enough to disrupt another one.
@@ -291,10 +311,19 @@ impl<'s> MemberContext<'s> {
         self.group.role == Role::Manager
     }
 
-    /// The node of its machine, if that is ready.
+    /// The ready nodes of its machines. Only a slot with a successor has two.
+    fn ready_nodes(&self) -> impl Iterator<Item = &'s Node> {
+        let nodes = self.observed.live().filter_map(|machine| self.observed.node_of(machine));
+        nodes.filter(|node| node.state == NodeState::Ready)
+    }
+
     fn ready_node(&self) -> Option<&'s Node> {
-        let mut nodes = self.observed.live().filter_map(|machine| self.observed.node_of(machine));
-        nodes.find(|node| node.state == NodeState::Ready)
+        self.ready_nodes().next()
+    }
+
+    /// The node of `machine` if it has neither engine labels nor a record. Only the machine's IP address then tells whose it is.
+    fn anonymous_node(&self, machine: &Machine) -> Option<&'s Node> {
+        self.observed.node_of(machine).filter(|node| !node.claims(&self.address) && !node.is_recorded_as(&self.address))
     }
 
     fn volume_deleted(&self) -> Condition {
@@ -306,12 +335,13 @@ impl<'s> Planner<'s> {
     fn new(input: &'s PlanInput<'s>) -> Self {
         Self {
             input,
-            next_state: StateUpdate::new(input.state, input.spec.leader.as_deref(), input.now.wall_ms),
+            next_state: StateUpdate::new(input.state, input.spec.leader.as_deref(), input.inventory, input.now.wall_ms),
             steps: Vec::new(),
             blocked: Vec::new(),
             transfer_leadership: None,
             stopped_managers: BTreeSet::new(),
             wave: Vec::new(),
+            staying: BTreeSet::new(),
         }
     }
 
@@ -345,11 +375,13 @@ impl<'s> Planner<'s> {
                 self.update_members(group);
             }
         }
+        self.continue_removed_waves();
         self.remove_workers();
         // These steps depend on the operations that the ones above have started.
         self.autoscale();
         self.update_targets();
         self.take_snapshots();
+        self.restore_services();
         self.finish_updates();
         self.finish_waves();
     }
@@ -368,7 +400,10 @@ impl<'s> Planner<'s> {
     /// Counts creations that the provider refused as failures.
     fn count_refused_requests(&mut self) {
         for (address, why) in self.input.reconcile_state.refused() {
-            if self.next_state.operation(address).is_ok() {
+            let wave = self.input.state.wave_of(address).filter(|wave| wave.stage != Some(WaveStage::Terminate));
+            if let Some(wave) = wave {
+                self.fail_wave(wave, address, why);
+            } else if self.next_state.operation(address).is_ok() {
                 self.next_state.fail(address, why);
                 if self.check_failures(address).is_err() {
                     self.give_up(address);
@@ -407,9 +442,9 @@ impl<'s> Planner<'s> {
                     None => input.is_stable(address) && input.state.intent(address).is_none(),
                 },
                 Approval::Replace { address, after } => {
-                    let mut live = input.observed.member(address).live();
-                    input.spec.content_of(address).is_none()
-                        || live.any(|machine| machine.ownership.generation >= *after)
+                    // A successor may still fail while the former machine runs.
+                    let generations = input.observed.member(address).live().map(|machine| machine.ownership.generation);
+                    input.spec.content_of(address).is_none() || generations.min().is_some_and(|oldest| oldest >= *after)
                 }
                 Approval::Restore { address, .. } => input.spec.volume(address).is_none(),
                 Approval::ReturnVolume { address, volume, .. } => {
@@ -454,20 +489,40 @@ impl<'s> Planner<'s> {
         if !input.state.ended.is_empty() && input.reconcile_state.absent().next().is_none() {
             self.next_state.forget_destroyed();
         }
-        let has_machines = |group: &str| {
-            let mut removed = input.observed.removed.iter().filter(|address| address.group() == group);
-            !input.inventory.complete || removed.any(|address| input.observed.member(address).live().next().is_some())
+        self.next_state.retain_groups(input.spec);
+        self.report_stopped_updates();
+        if !input.inventory.complete {
+            return;
+        }
+        let state = self.next_state.state();
+        let mut busy: BTreeSet<&str> = state.operations.keys().map(Address::group).chain(removed).collect();
+        busy.extend(
+            state.batches.iter().map(|batch| &batch.group).chain(state.stopped_updates.keys()).map(String::as_str),
+        );
+        let last_good = |group: &'s GroupSpec| {
+            let recorded = state.last_good.get(&group.name);
+            let is_settled = !busy.contains(group.name.as_str()) && state.guard.stopped.is_none();
+            let is_good =
+                recorded != Some(&state.revision) && is_settled && group.addresses().all(|it| is_running(&it));
+            (group.name.as_str(), if is_good { Some(&state.revision) } else { recorded })
         };
-        self.next_state.retain_groups(input.spec, has_machines);
-        for group in input.spec.groups.values().filter(|group| !removed.contains(group.name.as_str())) {
-            let state = self.next_state.state();
-            let is_busy = state.operations.keys().any(|address| address.group() == group.name)
-                || state.batches.iter().any(|batch| batch.group == group.name)
-                || state.stopped_updates.contains_key(&group.name)
-                || state.guard.stopped.is_some();
-            let is_recorded = state.last_good.get(&group.name) == Some(&input.state.revision);
-            if !is_recorded && !is_busy && input.inventory.complete && group.addresses().all(|it| is_running(&it)) {
-                self.next_state.set_last_good(&group.name, &input.state.revision);
+        // The removal of a group follows its last good settings.
+        let leaving = input.observed.removed.iter().filter(|it| input.observed.member(it).live().next().is_some());
+        let mut groups: BTreeMap<_, _> = leaving.map(|it| (it.group(), state.last_good.get(it.group()))).collect();
+        groups.extend(input.spec.groups.values().map(last_good));
+        let last_good = groups.into_iter().map(|(group, revision)| (group.to_owned(), revision.cloned())).collect();
+        self.next_state.set_last_good(last_good);
+    }
+
+    /// Reports a stopped update that no member waits for, because the `health` script has failed on the last one.
+    fn report_stopped_updates(&mut self) {
+        let input = self.input;
+        for (name, stopped) in input.state.stopped_updates.iter().filter(|(_, it)| it.revision == input.state.revision)
+        {
+            let reason = Condition::UpdateStopped { because: stopped.because.clone(), why: stopped.why.clone() };
+            let has_script = input.spec.groups.get(name).is_some_and(|group| group.health.is_some());
+            if has_script && !self.blocked.iter().any(|blocked| blocked.reason == reason) {
+                self.wait(None, reason);
             }
         }
     }
@@ -553,11 +608,10 @@ impl<'s> Planner<'s> {
         let input = self.input;
         let former = self.next_state.state().operations.get(address).and_then(|operation| operation.availability);
         let former = former.filter(|former| *former != Availability::Drain && input.spec.has_volume(address));
-        let drained = input.observed.member(address).nodes.iter().find(|node| node.availability == Availability::Drain);
+        let drained = input.observed.member(address).nodes.iter().find(|node| Some(node.availability) != former);
         let Some((availability, node)) = former.zip(drained) else { return self.end(address) };
         if !self.steps.iter().any(|step| step.address == *address) {
-            let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
-            let result = self.add_step(address, action, "restore its availability");
+            let result = self.restore_availability(address, node, availability, "restore its availability");
             self.report(address, result);
         }
     }
@@ -597,7 +651,8 @@ impl<'s> Planner<'s> {
         let was_former = dead.is_none_or(|dead| {
             former.groups.get(&group.name).is_some_and(|former| former.content == dead.ownership.content)
         });
-        let is_updating = input.state.operations.iter().any(is_update);
+        let is_updating =
+            input.state.operations.iter().any(is_update) || input.state.waves().any(|wave| wave.group == group.name);
         let is_stopped = self.stopped_update(group).is_some() || input.state.guard.stopped.is_some();
         if is_stopped || (is_updating && was_former) { last_good } else { current }
     }

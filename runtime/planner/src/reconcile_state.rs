@@ -4,12 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 
 use kit_model::{
-    Action, Address, Availability, BootReport, Call, ClusterState, ContentHash, ErrorClass, Generation, HostWork,
-    Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec, SwarmView,
-    TaskState, Token, Workload,
+    Action, Address, Availability, Batch, BootReport, Call, ClusterState, ContentHash, ErrorClass, Generation,
+    HostWork, Inventory, Machine, MachineId, MachineState, Node, NodeId, Now, Outcome, Policy, RevisionId, Role, Spec,
+    SwarmService, SwarmView, TaskState, Token, WaveStage, Workload,
 };
 use serde::{Deserialize, Serialize};
 
+use crate::budget::service_health;
 use crate::observed::{NodeHealth, ObservedMember, ObservedState};
 
 /// Timers and results of requests, as one leader observed them. Times are milliseconds of its boot clock.
@@ -44,17 +45,25 @@ pub struct ReconcileState {
     joining: BTreeMap<Address, (MachineId, u64)>,
     /// Open operations.
     operations: BTreeMap<Address, (Generation, u64)>,
+    /// Waves by group.
+    waves: BTreeMap<String, (Generation, Option<WaveStage>, u64)>,
+    /// Paused nodes with an open operation.
+    paused: BTreeMap<NodeId, u64>,
     /// Drained nodes with an open operation.
     draining: BTreeMap<NodeId, u64>,
     /// Those of them without tasks.
     emptied: BTreeMap<NodeId, u64>,
     /// Services of the Swarm with a task that is starting.
     starting: BTreeMap<String, u64>,
+    /// Services with a task that has no node although one has room for it, and the number of such nodes.
+    placeable: BTreeMap<String, (usize, u64)>,
     #[serde(rename = "attempts")]
     pub(crate) retries: RetryTracker,
     /// Creations that may still take effect.
     #[serde(rename = "unknown")]
     unconfirmed: BTreeMap<Address, u64>,
+    /// Last request without an answer.
+    unanswered_ms: u64,
     /// Reboots of open operations that were sent or may have been, and the time since that is known.
     #[serde(rename = "reboot_results")]
     reboots: BTreeMap<Address, (Reboot, u64)>,
@@ -187,9 +196,12 @@ impl ReconcileState {
             unreachable: take(&mut self.unreachable),
             joining: take(&mut self.joining),
             operations: take(&mut self.operations),
+            waves: take(&mut self.waves),
+            paused: take(&mut self.paused),
             draining: take(&mut self.draining),
             emptied: take(&mut self.emptied),
             starting: take(&mut self.starting),
+            placeable: take(&mut self.placeable),
             ..Self::default()
         };
         let seen = Observation { before, inventory, state, now, policy };
@@ -219,22 +231,32 @@ impl ReconcileState {
                 _ => now.boot_ms,
             };
             self.operations.insert(address.clone(), (operation.generation, since));
-            for node in observed.member(address).nodes.iter().filter(|node| node.availability == Availability::Drain) {
-                let since = seen.before.draining.get(&node.id).copied().unwrap_or(now.boot_ms);
-                self.draining.insert(node.id.clone(), since);
-                if swarm.workload.has_services() && node.running_tasks == 0 {
-                    let since = seen.before.emptied.get(&node.id).copied().unwrap_or(now.boot_ms);
-                    self.emptied.insert(node.id.clone(), since);
-                }
-            }
+            self.observe_drains(&seen, observed.member(address), swarm);
+        }
+        for wave in state.waves() {
+            self.observe_wave(&seen, wave, observed);
         }
         if let Workload::Services(services) = &swarm.workload {
             for service in services.iter().filter(|it| it.tasks.iter().any(|task| task.state == TaskState::Starting)) {
                 let since = seen.before.starting.get(&service.name).copied().unwrap_or(now.boot_ms);
                 self.starting.insert(service.name.clone(), since);
             }
+            self.observe_placement(&seen, swarm, services);
         }
         self.confirm_requests(observed, state, now, policy);
+    }
+
+    fn observe_placement(&mut self, seen: &Observation<'_>, swarm: &SwarmView, services: &[SwarmService]) {
+        if !services.iter().flat_map(|service| &service.tasks).any(|task| task.state == TaskState::Unplaced) {
+            return;
+        }
+        for health in service_health(swarm, services, |_| false).iter().filter(|health| health.unplaced > 0) {
+            let (name, nodes) = (&health.service.name, health.destinations_with_room().count());
+            if nodes > 0 {
+                let earlier = seen.before.placeable.get(name).filter(|(before, _)| nodes <= *before);
+                self.placeable.insert(name.clone(), (nodes, earlier.map_or(seen.now.boot_ms, |(_, since)| *since)));
+            }
+        }
     }
 
     /// Returns the first time after `after_ms` at which a request expires or may be repeated, or an absence is confirmed.
@@ -283,6 +305,45 @@ impl ReconcileState {
         self.hook_answers.get(group).filter(|answer| answer.revision == *revision)
     }
 
+    fn observe_wave(&mut self, seen: &Observation<'_>, wave: &Batch, observed: &ObservedState<'_>) {
+        let known =
+            seen.before.waves.get(&wave.group).filter(|known| (known.0, known.1) == (wave.generation, wave.stage));
+        let since = known.map_or(seen.now.boot_ms, |(.., since)| *since);
+        self.waves.insert(wave.group.clone(), (wave.generation, wave.stage, since));
+        let role = observed.spec.groups.get(&wave.group).map_or(Role::Worker, |group| group.role);
+        for address in wave.addresses().filter(|address| !seen.state.operations.contains_key(address)) {
+            let member = observed.member(&address);
+            self.observe_drains(seen, member, observed.swarm);
+            // The health of a slot in a wave is that of its successor.
+            match member.newest().filter(|it| it.ownership.generation >= wave.generation && member.serves(it, role)) {
+                Some(successor) => {
+                    let since = seen.before.healthy.get(&address).copied().unwrap_or(seen.now.boot_ms);
+                    self.healthy_machines.insert(address.clone(), successor.id.clone());
+                    self.healthy.insert(address, since);
+                }
+                None => drop(self.healthy.remove(&address)),
+            }
+        }
+    }
+
+    fn observe_drains(&mut self, seen: &Observation<'_>, member: &ObservedMember<'_>, swarm: &SwarmView) {
+        for node in member.nodes.iter() {
+            let keep = |timers: &mut BTreeMap<NodeId, u64>, before: &BTreeMap<NodeId, u64>| {
+                timers.insert(node.id.clone(), before.get(&node.id).copied().unwrap_or(seen.now.boot_ms));
+            };
+            match node.availability {
+                Availability::Active => {}
+                Availability::Pause => keep(&mut self.paused, &seen.before.paused),
+                Availability::Drain => {
+                    keep(&mut self.draining, &seen.before.draining);
+                    if swarm.workload.has_services() && node.running_tasks == 0 {
+                        keep(&mut self.emptied, &seen.before.emptied);
+                    }
+                }
+            }
+        }
+    }
+
     fn observe_leader(&mut self, swarm: &SwarmView, now: Now) {
         let leader = swarm.nodes.iter().find(|node| node.manager.is_some_and(|status| status.leader));
         let unseen = self.observed_ms.is_some_and(|observed| now.since(observed) >= UNSEEN_ELECTION_MS);
@@ -319,7 +380,7 @@ impl ReconcileState {
         if has_volume && member.volumes.is_empty() {
             seen.note_absence(&mut self.absent_volumes, &before.absent_volumes, address);
         }
-        let Some(machine) = member.live().last() else {
+        let Some(machine) = member.newest() else {
             seen.note_absence(&mut self.absent, &before.absent, address);
             return;
         };
@@ -380,7 +441,11 @@ impl ReconcileState {
             !is_listed && now.since(*since) < policy.settle_ms
         });
         self.retries.note_created(|address, token| observed.created_with(address, token));
-        let is_done = |address: &Address| self.healthy.contains_key(address) && !state.operations.contains_key(address);
+        let is_done = |address: &Address| {
+            self.healthy.contains_key(address)
+                && !state.operations.contains_key(address)
+                && state.wave_of(address).is_none()
+        };
         self.retries.forget(is_done, now, policy);
     }
 
@@ -405,6 +470,9 @@ impl ReconcileState {
 
     /// Records the result of a request.
     pub fn answered(&mut self, call: &Call, outcome: &Outcome, now: Now, policy: &Policy) {
+        if matches!(outcome, Outcome::Unknown(_)) {
+            self.unanswered_ms = now.boot_ms;
+        }
         if matches!(call.action, Action::RebootMachine { .. }) {
             let reboot = match outcome {
                 Outcome::Done => Reboot::Done,
@@ -478,8 +546,19 @@ impl ReconcileState {
         self.joining.get(address).map_or(0, |(id, since)| if id == machine { now.since(*since) } else { 0 })
     }
 
+    /// Time since the start of an operation, or of the present stage of its group's wave.
     pub(crate) fn operation_for(&self, address: &Address, now: Now) -> u64 {
-        self.operations.get(address).map_or(0, |(_, since)| now.since(*since))
+        let of_wave = || self.waves.get(address.group()).map(|(.., since)| *since);
+        self.operations.get(address).map(|(_, since)| *since).or_else(of_wave).map_or(0, |since| now.since(since))
+    }
+
+    /// Time in which each request got an answer. For an earlier leader, that is not known.
+    pub(crate) fn answered_for(&self, now: Now) -> u64 {
+        now.since(self.unanswered_ms.max(self.began_ms))
+    }
+
+    pub(crate) fn paused_for(&self, node: &Node, now: Now) -> u64 {
+        self.paused.get(&node.id).map_or(0, |since| now.since(*since))
     }
 
     /// Time since a node is drained. An operation may begin long before it drains its node.
@@ -495,6 +574,11 @@ impl ReconcileState {
     /// Time since a service of the Swarm has had a starting task in each observation.
     pub(crate) fn starting_for(&self, service: &str, now: Now) -> Option<u64> {
         self.starting.get(service).map(|since| now.since(*since))
+    }
+
+    /// Time since another node has got room for a task of a service that still has no node.
+    pub(crate) fn placeable_for(&self, service: &str, now: Now) -> Option<u64> {
+        self.placeable.get(service).map(|(_, since)| now.since(*since))
     }
 
     pub(crate) fn boot_report(&self, address: &Address) -> Option<&BootReport> {
@@ -597,6 +681,9 @@ struct Attempt {
     why: String,
     /// True if the provider reported success.
     done: bool,
+    /// True if the provider had no capacity for it.
+    #[serde(default)]
+    lacks_capacity: bool,
     /// Earliest time of the next creation, if the created machine is gone again.
     retry_ms: u64,
     /// The created machine, once a listing showed it.
@@ -619,6 +706,7 @@ impl RetryTracker {
             next_ms: retry_ms,
             why: format!("\"{}\" was sent and shows no effect yet", call.action.verb()),
             done: false,
+            lacks_capacity: false,
             retry_ms,
             created: None,
         };
@@ -651,6 +739,7 @@ impl RetryTracker {
             Outcome::Refused(error) => {
                 attempt.next_ms = now.boot_ms.saturating_add(growing(policy.backoff_ms, count, policy));
                 attempt.why = error.to_string();
+                attempt.lacks_capacity = error.class == ErrorClass::Capacity;
                 if error.class == ErrorClass::Throttled {
                     attempt.count = count.saturating_sub(1);
                     let times = self.throttled.map_or(0, |(_, times)| times).saturating_add(1);
@@ -693,10 +782,15 @@ impl RetryTracker {
                 && let Some(machine) = machine_of(address, token)
             {
                 attempt.next_ms = attempt.retry_ms;
-                attempt.why = format!("the new machine {} is gone again", machine.id);
+                attempt.why = format!("machine {} was created only recently", machine.id);
                 attempt.created = Some(machine.id.clone());
             }
         }
+    }
+
+    /// The provider's error, if it has refused the same request repeatedly, the last time for lack of capacity or quota.
+    pub(crate) fn lacks_capacity(&self, address: &Address) -> Option<&str> {
+        self.last.get(address).filter(|it| it.lacks_capacity && it.count > 1).map(|attempt| attempt.why.as_str())
     }
 
     /// The machine that was created with `token`, if a listing showed it.
@@ -771,6 +865,7 @@ fn request_key(action: &Action) -> String {
         Action::SetAvailability { node, version, .. }
         | Action::SetRole { node, version, .. }
         | Action::SetLabels { node, version, .. } => format!("{verb} {node} {version}"),
+        Action::ChangeService { service, version, .. } => format!("{verb} {service} {version}"),
         Action::RemoveNode { node } => format!("{verb} {node}"),
         Action::ChangeTags { machines, .. }
         | Action::RegisterTargets { machines, .. }
@@ -888,7 +983,7 @@ mod tests {
             assert_eq!(retries.created_machine(&address(), &before.ownership.token), Some(&before.id));
             let again = creation_of(&next);
             let (why, left_ms) = retries.may_send(&address(), &again, at(sent_ms + 20)).unwrap_err();
-            assert!(why.contains("is gone again") && left_ms == pause_ms - 20, "{why}, {left_ms} ms");
+            assert!(why.contains("only recently") && left_ms == pause_ms - 20, "{why}, {left_ms} ms");
             sent_ms += pause_ms;
             assert!(retries.may_send(&address(), &again, at(sent_ms)).is_ok());
         }

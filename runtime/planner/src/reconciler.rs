@@ -108,6 +108,8 @@ struct SentRequests {
     reported: BTreeSet<(String, String)>,
     timeout_ms: u64,
     is_recovery: bool,
+    /// True if one of them is for a manager.
+    is_urgent: bool,
 }
 
 /// The last observation and plan, for the status.
@@ -313,6 +315,12 @@ impl Reconciler {
         self.next_observation_ms = now.boot_ms.saturating_add(wait_ms);
     }
 
+    /// Shortest pause between two observations that concern only workers. Listing thousands of machines takes seconds and many requests.
+    fn listing_pause_ms(&self) -> u64 {
+        let machines = self.last.inventory.as_ref().map_or(0, |inventory| inventory.machines.len() as u64);
+        if machines < MANY_MACHINES { 0 } else { (machines * PAUSE_PER_MACHINE_MS).min(self.policy.idle_every_ms) }
+    }
+
     /// Reports each new condition once. Members of a group with the same condition share one report.
     fn report_conditions(&mut self, blocked: Vec<BlockedCondition>, now: Now, out: &mut Vec<Effect>) {
         let key = |blocked: &BlockedCondition| (blocked.address.clone(), blocked.reason.code());
@@ -367,6 +375,7 @@ fn level_of(condition: &Condition) -> Level {
         | Condition::ListingFailed { .. }
         | Condition::SwarmUnreadable { .. }
         | Condition::HookFailed { .. }
+        | Condition::NoSurge { .. }
         | Condition::Backoff { .. }
         | Condition::OutcomeUnknown { .. } => Level::Warn,
         _ => Level::Info,
@@ -375,6 +384,10 @@ fn level_of(condition: &Condition) -> Level {
 
 /// Maximum number of revisions that are loaded at the same time.
 const MAX_LOADS: usize = 8;
+
+/// Number of listed machines from which observations have a pause, and its length for each machine.
+const MANY_MACHINES: u64 = 100;
+const PAUSE_PER_MACHINE_MS: u64 = 2;
 
 /// Interval between the starts of observations without a leader: a new leader acts at once.
 const ELECTION_POLL_MS: u64 = 500;
@@ -564,7 +577,8 @@ impl Reconciler {
         let timer_ms = planned.next_timer_ms.map(|left_ms| now.boot_ms.saturating_add(left_ms));
         let expiry_ms = timers.next_expiry_ms(seen.begun.boot_ms, &self.policy);
         self.idle_until_ms = timer_ms.into_iter().chain(expiry_ms).min().unwrap_or(u64::MAX);
-        let is_updating = state.value.operations.values().any(|operation| operation.kind == OperationKind::Update);
+        let is_updating = state.value.operations.values().any(|operation| operation.kind == OperationKind::Update)
+            || state.value.waves().next().is_some();
         self.reads_tasks = planned.reads_tasks || (self.reads_tasks && is_updating);
         if self.reads_tasks && swarm.workload == Workload::NotRead {
             self.idle_until_ms = 0;
@@ -734,7 +748,9 @@ impl Reconciler {
         self.last.plan = plan;
         let closing_ms = self.lease_closing_ms(&state, is_busy);
         if then == AfterCommit::Nothing && !changes && closing_ms.is_none_or(|closing_ms| now.boot_ms < closing_ms) {
-            self.observe_in(if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms }, now);
+            let is_urgent = state.operations.keys().any(|address| address.group() == self.identity.member.group());
+            let every_ms = if is_idle { self.policy.idle_every_ms } else { self.policy.observe_every_ms };
+            self.observe_in(if is_urgent { every_ms } else { every_ms.max(self.listing_pause_ms()) }, now);
             self.idle_until_ms = self.idle_until_ms.min(closing_ms.unwrap_or(u64::MAX));
             return;
         }
@@ -862,7 +878,8 @@ impl Reconciler {
         if !calls.is_empty() {
             let timeout_ms = not_after_boot_ms.saturating_add(self.timeout_ms());
             let is_recovery = authority == Authority::Recovery;
-            self.requests = Some(SentRequests { calls, reported: BTreeSet::new(), timeout_ms, is_recovery });
+            let is_urgent = calls.values().any(|call| call.address.group() == self.identity.member.group());
+            self.requests = Some(SentRequests { calls, reported: BTreeSet::new(), timeout_ms, is_recovery, is_urgent });
         }
     }
 
@@ -887,10 +904,13 @@ impl Reconciler {
             reconcile_state.answered(&call, outcome, now, &self.policy);
         }
         if requests.calls.is_empty() {
+            // The time that the requests took counts as a pause.
+            let sent_ms = self.last.planned.map_or(0, |planned| now.since(planned.boot_ms));
+            let pause_ms = if requests.is_urgent { 0 } else { self.listing_pause_ms().saturating_sub(sent_ms) };
             self.requests = None;
             self.lease_guard = LeaseGuard::closed();
             self.settled_ms = now.boot_ms;
-            self.observe_in(0, now);
+            self.observe_in(pause_ms, now);
         }
     }
 

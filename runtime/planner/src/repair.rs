@@ -191,6 +191,7 @@ pub fn machine_request(
         seed: generation == Generation(0) && spec.seed().is_some_and(|seed| seed.address == *address),
         has_volume: spec.has_volume(address),
         new_node: false,
+        health: group.health.is_some(),
         data: group.service.as_ref().map(|service| service.data.clone()),
         disk: None,
         data_disk: None,

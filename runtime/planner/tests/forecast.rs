@@ -26,6 +26,12 @@ fn replicas_on_several_nodes_stay_up() {
 }
 
 #[test]
+fn service_that_is_still_starting_is_forecast() {
+    assert_eq!(forecast("2 starting@workers.1 starting@workers.2"), "Services: 1 stays up");
+    assert!(forecast("1 starting@workers.1").contains("app (1 replica) is down"));
+}
+
+#[test]
 fn each_outage_is_named_with_its_cause() {
     for (service, expected) in [
         ("1 running@workers.1", "(1 replica) is down while it starts on another node"),

@@ -216,6 +216,7 @@ fn slot_joins_only_from_its_listed_address() {
     let mut it = cluster();
     it.state.operations.clear();
     it.state.batches.push(Batch {
+        stage: None,
         kind: kit_model::OperationKind::Create,
         group: "workers".to_owned(),
         slots: vec![(1, 2)],

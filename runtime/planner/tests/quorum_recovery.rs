@@ -180,6 +180,17 @@ fn managers_missing_in_listings_are_recreated() {
 }
 
 #[test]
+fn terminated_majority_is_recreated_without_the_minute() {
+    let mut it = Recovery::begin();
+    for member in [M2, M3] {
+        it.cluster.apply(&format!("machine {member} terminated"));
+        it.cluster.apply(&format!("volume {member} free"));
+    }
+    it.observe(1, 15, &no_leader());
+    assert_eq!(it.created(), [M2, M3], "{:?}", it.controller.blocked());
+}
+
+#[test]
 fn weak_listings_need_a_minute_to_prove_absence() {
     let mut it = Recovery::begin();
     it.cluster.inventory.strong = false;

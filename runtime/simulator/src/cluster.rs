@@ -8,19 +8,22 @@ use std::sync::Arc;
 use kit_graph::{
     Cluster, FORMAT_VERSION, Graph, Group, Instance, Member, Population, Properties, Resource, Script, Value,
 };
-use kit_model::{Address, Role, Spec, Wording};
+use kit_model::{Address, Inventory, Role, Spec, Wording};
 
 use crate::fault::FaultKind;
 use crate::stack::StackService;
 
 /// Maximum number of machines.
-pub const MAX_MACHINES: usize = 10_000;
+pub const MAX_MACHINES: usize = 20_000;
 
 /// Maximum number of machines for which all slots are checked in each listing.
 const MAX_WATCHED: usize = 100;
 
 /// Managers, workers, and members of a stateful service in [`SimulatedCluster::shapes`].
 const SHAPES: [(u32, u32, u32); 6] = [(3, 1, 0), (5, 0, 0), (3, 4, 0), (5, 6, 0), (3, 0, 0), (3, 1, 5)];
+
+/// `max_unavailable` and `max_surge` of the shapes with this number of workers. The defaults would give each wave one slot.
+const WAVES: [(u32, i64, i64); 2] = [(4, 2, 0), (6, 2, 3)];
 
 /// Managers and workers of the shapes with hosts.
 const HOSTS: [(u32, u32); 2] = [(3, 2), (5, 3)];
@@ -141,7 +144,10 @@ impl SimulatedCluster {
     /// When the runtime cannot apply one of them.
     pub fn shapes() -> Result<Vec<Self>, SimulatedClusterError> {
         let cluster = |&(managers, workers, members): &(u32, u32, u32)| {
-            let cluster = Self::of_size(managers, workers)?;
+            let cluster = match WAVES.iter().find(|(count, ..)| *count == workers) {
+                Some(&(_, unavailable, surge)) => Self::of_size(managers, workers)?.with_waves(unavailable, surge)?,
+                None => Self::of_size(managers, workers)?,
+            };
             if members > 0 { cluster.with_service(members) } else { Ok(cluster) }
         };
         let hosts = HOSTS.iter().map(|&(managers, workers)| Self::of_hosts(managers, workers));
@@ -206,6 +212,20 @@ impl SimulatedCluster {
         }
         graph.hash = graph.content_hash();
         Self::new(graph)
+    }
+
+    /// Returns the same cluster with these limits for the updates of its workers.
+    ///
+    /// # Errors
+    /// When a limit is negative.
+    pub fn with_waves(&self, max_unavailable: i64, max_surge: i64) -> Result<Self, SimulatedClusterError> {
+        let mut graph = Graph::clone(&self.graph);
+        let limits = [("max_unavailable", max_unavailable), ("max_surge", max_surge)];
+        let update = Value::Map(limits.into_iter().map(|(name, limit)| (name.to_owned(), Value::Int(limit))).collect());
+        for group in graph.groups.iter_mut().filter(|group| group.role.kind == "swarm.Worker") {
+            group.role.properties.insert("update".to_owned(), update.clone());
+        }
+        Self::new(graph.sealed())
     }
 
     /// Returns the same cluster with these services in its Swarm. They are deployed once all nodes are ready.
@@ -322,6 +342,12 @@ impl SimulatedCluster {
     /// Managers, in the order of the file.
     pub(crate) fn managers(&self) -> &[Address] {
         self.spec.manager_group().map_or(&[], |group| &group.members)
+    }
+
+    /// True if a listing shows no live machine of some manager.
+    pub(crate) fn lacks_manager_in(&self, inventory: &Inventory) -> bool {
+        let live = || inventory.machines.iter().filter(|machine| !machine.state.is_terminal());
+        self.managers().iter().any(|manager| !live().any(|machine| machine.ownership.address == *manager))
     }
 
     /// Members and slots that are checked in each listing.

@@ -58,6 +58,7 @@ pub enum FaultKind {
     Replace,
     Restore,
     Pause,
+    Deploy,
 }
 
 /// Parameters of a kind of fault.
@@ -143,6 +144,7 @@ faults! {
     Replace "replace" At 0 "orders a new machine for the member, with `kitc replace`";
     Restore "restore" At 0 "restores the member's volume from a snapshot of this moment, with `kitc restore`";
     Pause "pause" Everywhere 60_000 "pauses the cluster, then resumes it";
+    Deploy "deploy" Operator 0 "deploys six services of different kinds, unless --stack has deployed others";
 }
 
 /// Target of a fault.

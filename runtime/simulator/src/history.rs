@@ -38,6 +38,8 @@ pub(crate) struct History {
     pub(crate) no_quorum: Option<Span>,
     /// The last time with too few managers that answer, whether or not their machines run.
     pub(crate) no_answers: Option<Span>,
+    /// Last time at which so many voters had no machine that the others were no majority.
+    pub(crate) majority_terminated_ms: Option<u64>,
     /// Time since a volume has the tag of a formed Swarm.
     pub(crate) formed_since: Option<u64>,
     /// Members and slots for which a machine was requested.
@@ -198,6 +200,7 @@ impl History {
             worker_down_since: BTreeMap::new(),
             no_quorum: None,
             no_answers: None,
+            majority_terminated_ms: None,
             formed_since: None,
             created: BTreeSet::new(),
             generations: BTreeMap::new(),
@@ -234,6 +237,11 @@ impl History {
         let key = (member.clone(), epoch);
         if self.writes.get(&key).is_none_or(|former| !former.committed) {
             self.writes.insert(key, write);
+        }
+        // The requests of its earlier leases are sent, so their observations only take memory.
+        let earlier = self.writes.range_mut((member.clone(), Epoch(0))..(member.clone(), epoch)).rev();
+        for (_, write) in earlier.filter(|(_, write)| write.committed).take(2) {
+            write.view = View::default();
         }
         while self.writes.len() > MAX_STATES {
             self.writes.pop_first();

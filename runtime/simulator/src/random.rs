@@ -7,6 +7,7 @@ pub(crate) enum Stream {
     Latencies = 2,
     ClusterUid = 3,
     CloudSettings = 4,
+    Services = 5,
 }
 
 /// Generator of one stream.

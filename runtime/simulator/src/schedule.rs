@@ -14,6 +14,9 @@ use crate::random::{Random, Stream};
 /// Maximum number of faults.
 const MAX_FAULTS: u64 = 7;
 
+/// Share of the schedules whose Swarm has services.
+const SERVICES_PERCENT: u64 = 30;
+
 /// Number of attempts to add a fault to an empty schedule.
 const MAX_REDRAWS: u32 = 32;
 
@@ -57,6 +60,10 @@ pub(crate) fn random_schedule(seed: u64, cluster: &SimulatedCluster, kinds: &BTr
         if draw.faults.is_empty() {
             draw.any();
         }
+    }
+    // Services matter only once the cluster is ready.
+    if from == Origin::Ready && Random::new(seed, Stream::Services).percent(SERVICES_PERCENT) {
+        draw.add(FaultKind::Deploy, None, 0, 0);
     }
     let mut faults = draw.faults;
     faults.sort_by_key(|fault| fault.at_ms);
@@ -157,7 +164,7 @@ impl ScheduleGenerator<'_> {
     }
 
     fn any(&mut self) {
-        let kinds: Vec<FaultKind> = self.kinds.iter().copied().collect();
+        let kinds: Vec<FaultKind> = self.kinds.iter().copied().filter(|kind| *kind != FaultKind::Deploy).collect();
         let Some(kind) = self.random.pick(&kinds).copied() else { return };
         let at_ms = self.time();
         self.one(kind, at_ms);

@@ -1,6 +1,6 @@
 //! Services of a simulated Swarm.
 
-use kit_model::{DrainHazard, ServiceMode};
+use kit_model::{Address, DrainHazard, START_FIRST, ServiceMode};
 
 /// Service that runs in the simulated Swarm. Times are milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +15,8 @@ pub struct StackService {
     pub max_per_node: Option<u32>,
     /// Value of [`kit_model::BUDGET_LABEL`].
     pub budget_label: Option<String>,
+    /// Value of [`kit_model::ORDER_LABEL`].
+    pub order_label: Option<String>,
     /// Its restart policy, if a drain can end it. The simulated Swarm counts no attempts.
     pub hazard: Option<DrainHazard>,
     /// Time from the scheduling of a task until it is healthy.
@@ -35,12 +37,31 @@ impl StackService {
             constraints: Vec::new(),
             max_per_node: None,
             budget_label: None,
+            order_label: None,
             hazard: None,
             start_ms: 2_000,
             stop_ms: 2_000,
             fails_on_new_machines: false,
         }
     }
+}
+
+/// Returns the services of `--deploy`: one of each kind that the planner treats differently. The database is pinned to the last manager.
+pub(crate) fn sample_stack(managers: &[Address]) -> Vec<StackService> {
+    let replicated = |name, replicas| StackService::new(name, ServiceMode::Replicated(replicas));
+    let pinned = managers.last().and_then(Address::within_group).map(|id| format!("node.hostname=={id}"));
+    vec![
+        StackService::new("agent", ServiceMode::Global),
+        StackService { start_ms: 10_000, ..replicated("api", 8) },
+        StackService { constraints: pinned.into_iter().collect(), ..replicated("db", 1) },
+        StackService { start_ms: 20_000, order_label: Some(START_FIRST.to_owned()), ..replicated("proxy", 1) },
+        StackService {
+            max_per_node: Some(1),
+            constraints: vec!["node.role==worker".to_owned()],
+            ..replicated("queue", 2)
+        },
+        StackService { start_ms: 40_000, ..replicated("web", 2) },
+    ]
 }
 
 /// Availability of a service from the time when the cluster was first ready.

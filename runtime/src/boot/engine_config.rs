@@ -107,6 +107,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: None,
         };
         let config = EngineConfig::at(&path);

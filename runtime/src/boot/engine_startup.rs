@@ -243,6 +243,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: None,
         }
     }

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
-use kit_graph::Secrets;
+use kit_graph::{Script, Secrets};
 use kit_model::{BootDocument, BootReport, Generation, Nonce, ServiceOrders, ServiceReport, SwarmPin};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
@@ -48,6 +48,14 @@ pub(super) enum JoinOutcome {
     NotYet,
     /// The managers refused it permanently, for this reason.
     Never(String),
+}
+
+/// Answer of the leader to the result of the `health` script.
+pub(super) enum HealthAnswer {
+    /// The update waits for the next result of this script.
+    Run(Box<Script>),
+    /// Nothing waits for a result.
+    Done,
 }
 
 /// The stored nonce. It belongs to one generation of the machine.
@@ -106,7 +114,7 @@ impl JoinAttempts {
                     break;
                 }
                 // Answers another kind of request.
-                Ok(Answer::Stored | Answer::Orders(_)) => {}
+                Ok(Answer::Stored | Answer::Orders(_) | Answer::HealthScript(_) | Answer::Events(_)) => {}
                 Ok(Answer::NotLeader { leader }) => {
                     self.last_reply = format!("{}: not the Swarm leader", manager.ip());
                     prefer(&mut left, leader);
@@ -150,16 +158,27 @@ impl JoinAttempts {
         }
     }
 
+    /// Reports the result of the `health` script to the leader. `None` if no leader answers.
+    pub(super) async fn report_health(&self, failure: Option<String>) -> Option<HealthAnswer> {
+        match self.report(BootReport::Health(self.request.generation, failure), &self.pin).await? {
+            Answer::HealthScript(script) => Some(HealthAnswer::Run(script)),
+            _ => Some(HealthAnswer::Done),
+        }
+    }
+
     /// Sends a report to one manager after another, and returns the answer of the leader.
     async fn report(&self, found: BootReport, pin: &SwarmPin) -> Option<Answer> {
+        // A manager that has joined may be the leader itself.
+        let own = self.from.filter(|_| matches!(found, BootReport::Health(..)));
         let request = self.request.clone().reporting(found);
         let mut left = self.managers.clone();
+        left.extend(own.map(|ip| SocketAddr::new(ip, PORT)));
         left.reverse();
         while let Some(manager) = left.pop() {
             match ask(manager, self.from, pin, &request).await {
-                Ok(answer @ (Answer::Stored | Answer::Orders(_))) => return Some(answer),
+                Ok(answer @ (Answer::Stored | Answer::Orders(_) | Answer::HealthScript(_))) => return Some(answer),
                 Ok(Answer::NotLeader { leader }) => prefer(&mut left, leader),
-                Ok(Answer::Refused { .. } | Answer::Granted(_) | Answer::Secrets(_)) | Err(_) => {}
+                Ok(Answer::Refused { .. } | Answer::Granted(_) | Answer::Secrets(_) | Answer::Events(_)) | Err(_) => {}
             }
         }
         None
@@ -303,6 +322,7 @@ pub(super) mod tests {
                 disk: None,
                 data_disk: None,
                 spot: false,
+                health: false,
                 join: Some(Box::new(JoinCredentials { ticket, pin })),
             };
             Self { document, directory, asked, serving }

@@ -4,6 +4,7 @@ mod disk;
 mod engine_config;
 mod engine_startup;
 mod engine_storage;
+mod health;
 mod host;
 mod host_keys;
 mod join;
@@ -294,6 +295,7 @@ impl Machine<'_> {
         }
         let node = self.come_in(entry).await?;
         self.watch_rebalance().await;
+        self.report_health().await;
         Ok(Booted { changed: self.steps.changed(), node })
     }
 

@@ -489,6 +489,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: Some(Box::new(JoinCredentials { ticket, pin: pin.clone() })),
         };
         fs::create_dir_all(path("data/kit")).unwrap();

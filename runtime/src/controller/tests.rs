@@ -282,6 +282,7 @@ fn create_machine(authority: Authority) -> Call {
         disk: None,
         data_disk: None,
         spot: false,
+        health: false,
         join: None,
     };
     let instance = kit_graph::Instance { kind: "sim.Machine".to_owned(), properties: kit_graph::Properties::new() };

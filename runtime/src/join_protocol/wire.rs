@@ -4,12 +4,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::net::IpAddr;
 
-use kit_graph::{SecretText, Secrets};
+use kit_graph::{Script, SecretText, Secrets, Value};
 use kit_model::{Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket};
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use zeroize::Zeroizing;
+
+use crate::event_log::EventRecord;
 
 /// Maximum size of a request, in bytes.
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 10;
@@ -41,6 +43,9 @@ pub(crate) struct Request {
     /// True if it asks for the secrets that its `setup` reads, and does not join yet.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secrets: bool,
+    /// Set if another manager asks for the events of this one after this time, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub events_after: Option<u64>,
 }
 
 impl Request {
@@ -52,12 +57,27 @@ impl Request {
         ticket: Ticket,
         nonce: Nonce,
     ) -> Self {
-        Self { format: FORMAT, uid, address, generation, ticket, nonce, found: None, secrets: false }
+        Self {
+            format: FORMAT,
+            uid,
+            address,
+            generation,
+            ticket,
+            nonce,
+            found: None,
+            secrets: false,
+            events_after: None,
+        }
     }
 
     /// Converts to a report of a boot error.
     pub(crate) fn reporting(self, found: BootReport) -> Self {
         Self { found: Some(found), ..self }
+    }
+
+    /// Converts to a request for the events after a time.
+    pub(crate) fn for_events(self, after_wall_ms: u64) -> Self {
+        Self { events_after: Some(after_wall_ms), ..self }
     }
 
     /// Converts to a request for the secrets that `setup` reads.
@@ -82,6 +102,10 @@ pub(crate) enum Answer {
     Stored,
     /// Orders for the machine of a stateful service, as the answer to its report.
     Orders(Box<ServiceOrders>),
+    /// The group's `health` script, while an update waits for its result on this machine.
+    HealthScript(Box<Script>),
+    /// Events of this manager, the oldest first.
+    Events(Vec<EventRecord>),
     /// The request is refused.
     Refused {
         /// A stable code.
@@ -125,6 +149,12 @@ enum Message {
     Stored {},
     Orders {
         orders: Box<ServiceOrders>,
+    },
+    Health {
+        script: Value,
+    },
+    Events {
+        events: Vec<EventRecord>,
     },
     Refused {
         code: String,
@@ -173,6 +203,9 @@ pub(crate) async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> Result
         }
         Message::Stored {} => Answer::Stored,
         Message::Orders { orders } => Answer::Orders(orders),
+        Message::Health { script: Value::Script(script) } => Answer::HealthScript(script),
+        Message::Health { .. } => return Err(ReadError::Invalid("expected a script".to_owned())),
+        Message::Events { events } => Answer::Events(events),
         Message::Refused { code, message, passes } => Answer::Refused { code, message, passes },
     })
 }
@@ -189,13 +222,20 @@ pub(crate) async fn write_answer(stream: &mut (impl AsyncWrite + Unpin), answer:
         }
         Answer::Stored => Message::Stored {},
         Answer::Orders(orders) => Message::Orders { orders },
+        Answer::HealthScript(script) => Message::Health { script: Value::Script(script) },
+        Answer::Events(events) => Message::Events { events },
         Answer::Refused { code, message, passes } => Message::Refused { code, message, passes },
     };
     let bytes = Zeroizing::new(serde_json::to_vec(&message)?);
     match message {
         Message::Granted { token, .. } => drop(Zeroizing::new(token)),
         Message::Secrets { secrets } => secrets.into_values().for_each(|text| drop(Zeroizing::new(text))),
-        Message::NotLeader { .. } | Message::Stored {} | Message::Orders { .. } | Message::Refused { .. } => {}
+        Message::NotLeader { .. }
+        | Message::Stored {}
+        | Message::Orders { .. }
+        | Message::Health { .. }
+        | Message::Events { .. }
+        | Message::Refused { .. } => {}
     }
     write(stream, &bytes).await
 }

@@ -3,6 +3,7 @@
 //! never written to a file.
 
 mod boot_reports;
+mod peer_events;
 mod refusals;
 mod worker;
 
@@ -26,6 +27,7 @@ use crate::event_log::{EventLog, EventRecord, EventSink, report};
 use crate::join_protocol::{self, Answer, JoinHandler, PORT, Rejected, Request};
 use crate::own_program::{OWN_PROGRAM, own_sha256};
 pub(crate) use boot_reports::BootReports;
+use peer_events::PeerEvents;
 use refusals::Refusals;
 use worker::{JoinWorker, QueuedRequest};
 
@@ -126,9 +128,17 @@ impl JoinService {
             Arc::clone(&refusals),
             self.findings.clone(),
         );
-        let counter = Arc::new(JoinQueue { requests: asked, refusals, spec: join_worker.watch_spec() });
-        // Both end together.
-        tokio::join!(join_worker.work(asking), join_protocol::serve(listener, self.certificates.clone(), counter));
+        let peers =
+            Arc::new(PeerEvents::new(self.document.clone(), Arc::clone(&self.tokens), Arc::clone(&self.reporter)));
+        let spec = join_worker.watch_spec();
+        let queue =
+            Arc::new(JoinQueue { requests: asked, refusals, spec: spec.clone(), peers: Some(Arc::clone(&peers)) });
+        // All end together.
+        tokio::join!(
+            join_worker.work(asking),
+            join_protocol::serve(listener, self.certificates.clone(), queue),
+            peers.copy(own, spec)
+        );
     }
 
     /// Listens at the machine's IP address, once it has that.
@@ -158,11 +168,17 @@ pub(crate) struct JoinQueue {
     pub(crate) refusals: Arc<Refusals>,
     /// The last known revision.
     pub(crate) spec: watch::Receiver<Arc<Spec>>,
+    /// Answers requests for events, which need no leader.
+    pub(crate) peers: Option<Arc<PeerEvents>>,
 }
 
 #[async_trait]
 impl JoinHandler for JoinQueue {
     async fn answer(&self, request: Request, from: IpAddr) -> Answer {
+        if let Some((peers, after_wall_ms)) = self.peers.as_ref().zip(request.events_after) {
+            let spec = Arc::clone(&self.spec.borrow());
+            return peers.answer(&request, after_wall_ms, from, &spec).await;
+        }
         let (answer, answered) = oneshot::channel();
         let busy =
             || Answer::Refused { code: "busy".to_owned(), message: "the manager is busy".to_owned(), passes: true };

@@ -354,7 +354,7 @@ impl TestService {
         let serving = join_protocol::serve(
             listener,
             directory.path().to_owned(),
-            Arc::new(JoinQueue { requests: asked, refusals, spec: join_worker.watch_spec() }) as _,
+            Arc::new(JoinQueue { requests: asked, refusals, spec: join_worker.watch_spec(), peers: None }) as _,
         );
         let running = vec![tokio::spawn(join_worker.work(asking)), tokio::spawn(serving)];
         Self { world, at, pin, findings, running, _directory: directory }

@@ -6,10 +6,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_graph::{Graph, Secrets};
+use kit_graph::{Graph, Script, Secrets};
 use kit_model::{
     Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership, Level, NodeRole,
-    Policy, RevisionId, ServiceOrders, ServiceReport, Spec, StoppedUpdate, SwarmPin, SwarmView, TicketKey, Versioned,
+    OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport, Spec, StoppedUpdate, SwarmPin, SwarmView,
+    TicketKey, Versioned,
 };
 use kit_planner::{
     JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
@@ -207,7 +208,16 @@ impl JoinWorker {
             return Ok(Answer::Refused { code: why.code().to_owned(), message: why.to_string(), passes: false });
         }
         let Some(found) = queued.request.found.clone().map(presentable) else { return Ok(Answer::Stored) };
+        let mut script = None;
+        if let BootReport::Health(..) = found {
+            script = self.awaited_health_script(&join_request, context);
+            if script.is_none() {
+                return Ok(Answer::Stored);
+            }
+        }
         let what = match &found {
+            BootReport::Health(_, Some(why)) => why.clone(),
+            BootReport::Health(_, None) => "the script `health` has passed".to_owned(),
             BootReport::CanRejoin => "machine boots normally".to_owned(),
             BootReport::NewNode(reason) => format!("machine does not start Docker: {reason}"),
             BootReport::Refused(why) => format!("machine does not start Docker: {why}"),
@@ -223,13 +233,25 @@ impl JoinWorker {
         let is_service = matches!(found, BootReport::Service(_));
         let (level, kind) = match found {
             BootReport::Service(_) => (Level::Info, "service"),
+            BootReport::Health(..) => (Level::Info, "health"),
             BootReport::Stage(_, BootStage::Setup | BootStage::SetupDone) => (Level::Info, "boot-setup"),
             _ => (Level::Warn, "boot-finding"),
         };
         if self.boot_reports.record(&join_request.address, join_request.generation, found) {
             self.reporter.emit(level, kind, Some(&join_request.address), what);
         }
-        if is_service { self.service_orders(&join_request.address, context).await } else { Ok(Answer::Stored) }
+        if is_service {
+            return self.service_orders(&join_request.address, context).await;
+        }
+        Ok(script.map_or(Answer::Stored, Answer::HealthScript))
+    }
+
+    /// Returns the `health` script of the committed revision, if an update waits for this machine.
+    fn awaited_health_script(&self, machine: &JoinRequest, context: &BatchContext) -> Option<Box<Script>> {
+        let intent = context.cluster_state.as_ref()?.as_ref().ok()?.value.intent(&machine.address)?;
+        let is_awaited = intent.kind == OperationKind::Update && intent.generation == machine.generation;
+        let script = self.spec.group_of(&machine.address)?.health.as_deref().filter(|_| is_awaited)?;
+        Some(Box::new(script.clone()))
     }
 
     /// Returns the orders for the machine of a stateful service.
@@ -289,6 +311,11 @@ impl JoinWorker {
             let members = cluster_state.services.get(join_request.address.group())?;
             Some(members.get(join_request.address.within_group()?)?.ip)
         };
+        if let Some(BootReport::Health(generation, _)) = queued.request.found {
+            // No listing for these frequent reports. Only the machine that an update waits for is heard.
+            let is_own = generation == join_request.generation && member.is_none_or(|ip| ip == queued.from);
+            return Ok((!is_own).then_some(TicketRejected::OtherAddress));
+        }
         // Machines without a fixed address send these reports too. The provider's listing has their address.
         let needs_listing = match queued.request.found {
             Some(BootReport::Rebalance(generation)) => generation == join_request.generation,
@@ -568,6 +595,7 @@ fn presentable(found: BootReport) -> BootReport {
     match found {
         BootReport::Refused(why) => BootReport::Refused(plain(why)),
         BootReport::DockerFails(why) => BootReport::DockerFails(plain(why)),
+        BootReport::Health(generation, failure) => BootReport::Health(generation, failure.map(plain)),
         BootReport::Service(report) => {
             BootReport::Service(ServiceReport { failure: report.failure.map(plain), ..report })
         }

@@ -174,6 +174,7 @@ fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, Str
                         _ => Some("volume is not attached yet".to_owned()),
                     }
                 }
+                [_, _] if address.slot().is_some() => return Err(address),
                 several => Some(format!("{} machines are running", several.len())),
             };
             missing_parts.extend(why.map(|why| (address, why)));

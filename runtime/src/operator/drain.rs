@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kit_model::{Action, Address, Availability, Node, NodeState, ServiceShortage, Workload};
+use kit_model::{Action, Address, Availability, Node, NodeState, ServiceChange, ServiceShortage, Workload};
 use kit_planner::{ChangeRefused, ServiceHealth, service_health};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -47,14 +47,20 @@ impl Operator {
                 health.is_guarded() && health.missing() > before.copied().unwrap_or(u32::MAX)
             };
             let harmed: Vec<&ServiceHealth<'_>> = services.iter().flatten().filter(lost_tasks).collect();
-            let pending = if node.availability != availability {
-                let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+            let moving = services.iter().flatten().find(|health| health.must_leave(&node.id));
+            let moving = moving.filter(|_| availability == Availability::Drain && node.availability != availability);
+            let request = next_request(node, availability, services.as_deref().unwrap_or_default(), moving.is_some());
+            let pending = if services.is_none() && node.availability != availability {
+                "the tasks of services are not known".to_owned()
+            } else if let Some(action) = request {
                 let call = self.call(address, action);
                 let sent = timeout(self.time_limit(), reached.context.swarm.send(&call, &|| Ok(()))).await;
                 sent.ok()
                     .as_ref()
                     .and_then(describe_failure)
                     .unwrap_or_else(|| "the change is not confirmed".to_owned())
+            } else if let Some(health) = moving {
+                format!("it is paused, and {}", health.failed_move())
             } else if availability != Availability::Drain {
                 return Ok(Vec::new());
             } else if services.is_none() {
@@ -87,7 +93,7 @@ impl Operator {
         let (spec, state) = view.committed().zip(view.cluster_state.as_ref()).ok_or_else(|| self.not_formed())?;
         let group = spec.content_of(address).and(spec.group_of(address));
         let group = group.ok_or_else(|| refused(ChangeRefused::NoSuchAddress { address: address.clone() }))?;
-        if state.value.operations.contains_key(address) {
+        if state.value.intent(address).is_some() {
             return Err(cannot("Kit is creating, updating or repairing it; try again when it is ready"));
         }
         let (own, others): (Vec<&Node>, _) = nodes.iter().partition(|node| node.address.as_ref() == Some(address));
@@ -102,4 +108,23 @@ impl Operator {
             _ => Ok(node),
         }
     }
+}
+
+/// Returns the next request that gives `node` the `wanted` availability, in the order of an update. While a service that starts first
+/// `is_moving` off the node, that is paused.
+fn next_request(node: &Node, wanted: Availability, services: &[ServiceHealth<'_>], is_moving: bool) -> Option<Action> {
+    let set = |availability| Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
+    if is_moving && node.availability == Availability::Active {
+        return Some(set(Availability::Pause));
+    }
+    if is_moving {
+        let mut staying = services.iter().filter(|health| health.must_leave(&node.id)).map(|health| health.service);
+        let service = staying.find(|it| !it.is_leaving(&node.id) && (!it.is_updating || it.leaving.is_some()))?;
+        return Some(service.action(ServiceChange::LeaveNode(node.id.clone())));
+    }
+    let change = (node.availability != wanted).then(|| set(wanted));
+    let changed = services.iter().map(|health| health.service).find(|service| service.is_leaving(&node.id));
+    let restore = changed.map(|service| service.action(ServiceChange::Restore));
+    // On an active node, Docker would stop the task that the service's temporary constraint excludes.
+    if wanted == Availability::Drain { change.or(restore) } else { restore.or(change) }
 }

@@ -54,11 +54,9 @@ impl Operator {
                 current: *revision == cluster_state.revision,
                 by: commit.map(|commit| commit.by.clone()),
                 at_wall_ms: commit.map(|commit| commit.at_wall_ms),
-                good_for: cluster_state
-                    .last_good
-                    .iter()
-                    .filter(|(_, good)| *good == revision)
-                    .map(|(group, _)| group.clone())
+                good_for: (spec.iter().flat_map(|spec| spec.groups.keys()))
+                    .filter(|group| cluster_state.last_good.get(group) == Some(revision))
+                    .cloned()
                     .collect(),
                 groups: spec
                     .into_iter()

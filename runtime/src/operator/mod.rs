@@ -23,6 +23,7 @@ mod lost;
 mod outage;
 mod quorum;
 mod reach;
+mod rebalance;
 mod recover;
 mod remote_files;
 mod removed_hosts;
@@ -57,6 +58,7 @@ pub use health::{Health, MemberState, Row};
 pub use history::HistoryEntry;
 pub use quorum::{Quorum, QuorumForecast};
 pub use reach::Reached;
+pub use rebalance::Rebalancing;
 pub use recover::Recovered;
 pub use remote_files::CopiedFiles;
 pub use report::{

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use kit_model::{Address, Approval, BUDGET_LABEL, ClusterState, NodeState, ServiceShortage, Spec, SwarmView, Workload};
+use kit_model::{
+    Address, Approval, BUDGET_LABEL, ClusterState, NodeState, ORDER_LABEL, START_FIRST, ServiceShortage, Spec,
+    SwarmView, Workload,
+};
 use kit_planner::{ServiceForecast, service_health};
 use serde::Serialize;
 
@@ -49,7 +52,13 @@ pub(super) fn service_warnings(swarm: &SwarmView) -> Vec<String> {
                     "service {name} has the label {BUDGET_LABEL}={label}: expected a number or a percentage above 0. Kit uses 25%"
                 )
             };
-            invalid.map(warning).collect()
+            let orders = services.iter().filter_map(|service| {
+                let (name, label) = (&service.name, service.invalid_order()?);
+                Some(format!(
+                    "service {name} has the label {ORDER_LABEL}={label}: expected {START_FIRST}. Kit ignores it"
+                ))
+            });
+            invalid.map(warning).chain(orders).collect()
         }
     }
 }

@@ -69,10 +69,10 @@ impl ClusterView {
 
     /// Returns a warning if operators have drained all nodes that `spec` keeps.
     fn drain_warning(&self, spec: &Spec) -> Option<String> {
-        let (nodes, operations) = (&self.swarm.as_ref().ok()?.nodes, &self.cluster_state.as_ref()?.value.operations);
+        let (nodes, state) = (&self.swarm.as_ref().ok()?.nodes, &self.cluster_state.as_ref()?.value);
         let drained = nodes.iter().filter(|node| node.availability == kit_model::Availability::Drain);
         let drained: BTreeSet<&Address> = drained.filter_map(|node| node.address.as_ref()).collect();
-        let is_drained = |address: &Address| drained.contains(address) && !operations.contains_key(address);
+        let is_drained = |address: &Address| drained.contains(address) && state.intent(address).is_none();
         let in_swarm = |role| matches!(role, kit_model::Role::Manager | kit_model::Role::Worker);
         let groups = spec.groups.values().filter(|group| group.tasks && in_swarm(group.role));
         let mut addresses = groups.flat_map(kit_model::GroupSpec::addresses);

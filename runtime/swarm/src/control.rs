@@ -1,4 +1,4 @@
-//! Requests that change the Swarm: a node's role, availability and labels, and the removal of a node.
+//! Requests that change the Swarm: a node's role, availability and labels, the removal of a node, and temporary settings of services.
 
 use std::collections::HashMap;
 
@@ -7,6 +7,7 @@ use bollard::query_parameters::{DeleteNodeOptions, UpdateNodeOptions};
 use kit_model::{Action, Admission, Availability, Call, CallError, ErrorClass, Node, NodeId, NodeRole, Outcome};
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError, Refusal, words_of};
+use crate::service_change;
 
 /// Sends one request. It changes only the version of the node that the call has. All other settings of the node stay.
 pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>) -> Outcome {
@@ -27,6 +28,9 @@ pub(crate) async fn send(engine: &Engine, call: &Call, admission: Admission<'_>)
             change(engine, node, *version, admission, |spec| spec.labels = Some(wanted)).await
         }
         Action::RemoveNode { node } => remove(engine, node, admission).await,
+        Action::ChangeService { service, version, change } => {
+            service_change::send(engine, service, *version, change, admission).await
+        }
         other => {
             refused(ErrorClass::Fatal, "Unimplemented", &format!("\"{}\" is not a request for the Swarm", other.verb()))
         }
@@ -67,7 +71,7 @@ async fn change(
     };
     // The Swarm would refuse the update, too.
     if current != Some(version) {
-        return refused(ErrorClass::NotYet, "Unknown", "update out of sequence");
+        return out_of_sequence();
     }
     let before = spec.clone();
     change(&mut spec);
@@ -75,7 +79,7 @@ async fn change(
         return Outcome::Done;
     }
     let Ok(named) = i64::try_from(version) else {
-        return refused(ErrorClass::NotYet, "Unknown", "update out of sequence");
+        return out_of_sequence();
     };
     if let Err(why) = admission() {
         return Outcome::NotSent(why);
@@ -102,9 +106,20 @@ async fn remove(engine: &Engine, node: &NodeId, admission: Admission<'_>) -> Out
 
 fn outcome(node: &NodeId, sent: Result<(), EngineError>) -> Outcome {
     match sent {
-        Ok(()) => Outcome::Done,
         Err(error) if error.is_missing(node.as_str()) => no_such_node(node),
-        Err(error) if error.is_out_of_sequence() => refused(ErrorClass::NotYet, "Unknown", "update out of sequence"),
+        sent => outcome_of(sent),
+    }
+}
+
+pub(crate) fn out_of_sequence() -> Outcome {
+    refused(ErrorClass::NotYet, "Unknown", "update out of sequence")
+}
+
+/// Returns what the answer to a versioned update means.
+pub(crate) fn outcome_of(sent: Result<(), EngineError>) -> Outcome {
+    match sent {
+        Ok(()) => Outcome::Done,
+        Err(error) if error.is_out_of_sequence() => out_of_sequence(),
         // With these statuses, the request was refused before it was proposed to the other managers. With any other one, it may have had an effect.
         Err(EngineError::Refused(Refusal { status, message })) if (400..500).contains(&status) => {
             let class = if message.contains("last manager") { ErrorClass::Fatal } else { ErrorClass::NotYet };

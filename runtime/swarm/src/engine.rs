@@ -8,8 +8,15 @@ use std::time::Duration;
 
 use bollard::errors::Error;
 use bollard::{API_DEFAULT_VERSION, Docker};
+use http_body_util::{BodyExt as _, Full};
+use hyper::Request;
+use hyper::body::Bytes;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
 use kit_model::DockerApiVersion;
+use serde_json::Value;
 use thiserror::Error;
+use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 /// Docker's default socket.
@@ -174,6 +181,39 @@ impl Engine {
             *self.known_version() = None;
         }
         answer
+    }
+
+    /// Sends one request without bollard's types, which drop the fields that they do not know. With a `body`, it is a POST.
+    pub(crate) async fn send_json(&self, path: &str, body: Option<&Value>) -> Result<Value, EngineError> {
+        let version = self.negotiate_version(CALL_TIMEOUT).await?;
+        let exchange = async {
+            let url = DockerApiVersion::set_in_url(Some(version), &format!("http://docker{path}"));
+            let request = Request::builder()
+                .method(if body.is_some() { "POST" } else { "GET" })
+                .uri(url.trim_start_matches("http://docker"))
+                .header("Host", "docker")
+                .header("Content-Type", "application/json")
+                .body(Full::new(Bytes::from(body.map(Value::to_string).unwrap_or_default())))?;
+            let (mut sender, connection) =
+                http1::handshake(TokioIo::new(UnixStream::connect(&self.socket).await?)).await?;
+            // The connection ends with the sender.
+            tokio::spawn(connection);
+            let answer = sender.send_request(request).await?;
+            let status = answer.status();
+            let bytes = answer.into_body().collect().await?.to_bytes();
+            Ok::<_, Box<dyn std::error::Error + Send + Sync>>((status, serde_json::from_slice::<Value>(&bytes)?))
+        };
+        let silent =
+            |why: String| EngineError::Silent(format!("Docker at {} does not answer: {why}", self.display_name));
+        match timeout(CALL_TIMEOUT, exchange).await {
+            Ok(Ok((status, answer))) if status.is_success() => Ok(answer),
+            Ok(Ok((status, answer))) => {
+                let message = answer["message"].as_str().unwrap_or_default().to_owned();
+                Err(EngineError::Refused(Refusal { status: status.as_u16(), message }))
+            }
+            Ok(Err(error)) => Err(silent(error.to_string())),
+            Err(elapsed) => Err(silent(elapsed.to_string())),
+        }
     }
 
     fn known_version(&self) -> MutexGuard<'_, Option<DockerApiVersion>> {

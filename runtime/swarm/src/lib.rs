@@ -12,6 +12,7 @@ mod membership;
 mod names;
 mod on_disk;
 mod raft_log;
+mod service_change;
 mod store;
 mod workload;
 

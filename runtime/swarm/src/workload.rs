@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 use bollard::models::{self, ServiceUpdateStatusStateEnum, TaskSpecRestartPolicyConditionEnum};
 use bollard::query_parameters::{ListServicesOptions, ListTasksOptions};
 use kit_model::{
-    BUDGET_LABEL, Constraint, DrainHazard, ENGINE_LABELS, NODE_LABELS, NodeAttributes, NodeId, ServiceMode,
-    SwarmService, Task, TaskState,
+    BUDGET_LABEL, Constraint, DrainHazard, ENGINE_LABELS, NODE_LABELS, NodeAttributes, NodeId, ORDER_LABEL,
+    ServiceMode, SwarmService, Task, TaskState,
 };
 
 use crate::engine::{CALL_TIMEOUT, Engine, EngineError};
+use crate::service_change::{RESTORE_LABEL, excluded_nodes, exclusion};
 
 /// Maximum length of a task's error. A node chooses the text.
 const MAX_ERROR_CHARS: usize = 200;
@@ -56,8 +57,11 @@ fn service_of(service: models::Service, tasks: Vec<models::Task>, nodes: &[NodeA
         models::ServiceSpecMode { global: Some(_), .. } => ServiceMode::Global,
         _ => ServiceMode::Job,
     };
+    let mut labels = spec.labels.unwrap_or_default();
+    let leaving = labels.get(RESTORE_LABEL).map(|label| excluded_nodes(label));
+    let is_own = |text: &&String| !leaving.iter().flatten().any(|node| **text == exclusion(node));
     let constraints: Vec<Constraint<'_>> =
-        placement.constraints.iter().flatten().filter_map(|text| Constraint::parse(text)).collect();
+        placement.constraints.iter().flatten().filter(is_own).filter_map(|text| Constraint::parse(text)).collect();
     let platforms = placement.platforms.as_deref().unwrap_or_default();
     let fits = |node: &&NodeAttributes| {
         constraints.iter().all(|constraint| constraint.allows(node))
@@ -68,8 +72,15 @@ fn service_of(service: models::Service, tasks: Vec<models::Task>, nodes: &[NodeA
     let update = service.update_status.and_then(|status| status.state);
     SwarmService {
         name: spec.name.or(service.id).unwrap_or_default(),
+        version: service.version.and_then(|version| version.index).unwrap_or(0),
         mode,
-        budget_label: spec.labels.and_then(|mut labels| labels.remove(BUDGET_LABEL)),
+        budget_label: labels.remove(BUDGET_LABEL),
+        order_label: labels.remove(ORDER_LABEL),
+        leaving: leaving.map(|nodes| nodes.into_iter().collect()),
+        is_updating: matches!(
+            update,
+            Some(ServiceUpdateStatusStateEnum::UPDATING | ServiceUpdateStatusStateEnum::ROLLBACK_STARTED)
+        ),
         eligible: (eligible.len() < nodes.len()).then(|| ids.collect()),
         required_keys: constraints.iter().filter(|it| it.is_equal).filter_map(Constraint::attribute).collect(),
         max_per_node: placement.max_replicas.and_then(|max| max.try_into().ok()).filter(|max| *max > 0),

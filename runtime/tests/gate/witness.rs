@@ -73,7 +73,8 @@ impl Witness {
         store.put_revision(&revision, &graph.to_canonical_bytes()).await.expect("kept");
         let current = store.cluster_state().await.expect("readable").expect("there is a head");
         let mut first = ClusterState::first(uid.clone(), revision.clone());
-        first.last_good = ["managers", "workers"].map(|group| (group.to_owned(), revision.clone())).into();
+        first.last_good =
+            ["managers", "workers"].map(|group| (group.to_owned(), Some(revision.clone()))).into_iter().collect();
         let written = store.update_state(current.version, &first).await;
         assert!(matches!(written, CommitResult::Committed(_)), "{written:?}");
 

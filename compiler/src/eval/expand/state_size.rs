@@ -1,4 +1,4 @@
-//! The limit on groups: the cluster state has a record for each, and a fixed size.
+//! The limit on autoscaled groups and stateful services: the cluster state has a record for each, and a fixed size. Other groups need none.
 
 use kit_lang::{Diagnostic, Span};
 
@@ -28,25 +28,24 @@ impl Evaluator<'_> {
         let name = self.program.def(def).name_span;
         let span = Span { source: self.program.module(def.module).source, start: name.start, end: name.end };
         let message = format!(
-            "the {} groups need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} fit",
-            groups.len()
+            "groups with a range and stateful services need {bytes} bytes of the cluster state, and the limit is {MAX_BYTES}: only the first {fitting} groups fit"
         );
         self.report.push(|_| {
             Diagnostic::error(codes::TOO_MUCH, span, message)
-                .with_help("use fewer groups or shorter names, or fewer members of stateful services")
+                .with_help("use fewer such groups or shorter names, or fewer members of stateful services")
         });
     }
 
     fn record_bytes(&mut self, def: DefRef) -> usize {
         let name_bytes = self.program.path_of(def).len() + r#""","#.len();
         if self.groups.get(&def).is_some_and(|group| group.min_count.is_some()) {
-            return 2 * name_bytes + RANGE_BYTES;
+            return name_bytes + RANGE_BYTES;
         }
-        let DefKind::Group { role: Some(role), .. } = self.program.def(def).kind else { return name_bytes };
+        let DefKind::Group { role: Some(role), .. } = self.program.def(def).kind else { return 0 };
         if self.program.path_of(role) != "stateful.Member" {
-            return name_bytes;
+            return 0;
         }
         let Ok(population) = self.population(def) else { return name_bytes };
-        2 * name_bytes + population.entries.iter().map(|member| member.id.len() + SERVICE_MEMBER_BYTES).sum::<usize>()
+        name_bytes + population.entries.iter().map(|member| member.id.len() + SERVICE_MEMBER_BYTES).sum::<usize>()
     }
 }

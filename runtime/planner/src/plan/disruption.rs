@@ -89,6 +89,8 @@ impl<'s> Planner<'s> {
             Ok(())
         } else if node.is_unknown() {
             Err(Condition::NodeUnknown { node: node.id.clone() })
+        } else if let Err(condition) = self.check_wave_is_final(address) {
+            Err(condition)
         } else {
             let action = Action::SetRole { node: node.id.clone(), version: node.version, role: NodeRole::Worker };
             (self.input.voters.may_demote(node.is_healthy_voter().then_some(address)))
@@ -191,10 +193,16 @@ impl<'s> Planner<'s> {
 
     /// Another manager with an open operation that `it` must wait for.
     fn other_open(&self, it: &MemberContext<'s>) -> Option<&Address> {
+        // Two updates are open after a manager was removed and added again. Each would wait for the other.
+        let is_updated =
+            self.input.state.operations.get(&it.address).is_some_and(|it| it.kind == OperationKind::Update);
+        let turn = |address| self.priority(address).map(|priority| (priority, address));
+        let comes_later = |address, operation: &Operation| {
+            let is_behind = operation.kind == OperationKind::Update && is_updated && turn(&it.address) < turn(address);
+            self.is_removed_before(it, address, operation) || (is_behind && self.is_waiting(address, operation))
+        };
         let mut operations = self.other_operations(&it.address);
-        operations
-            .find(|(address, operation)| !self.is_removed_before(it, address, operation))
-            .map(|(address, _)| address)
+        operations.find(|(address, operation)| !comes_later(address, operation)).map(|(address, _)| address)
     }
 
     /// Another manager that is being demoted, or that this plan demotes.
@@ -319,7 +327,7 @@ impl<'s> Planner<'s> {
         self.check_only_managers_vote()?;
         let revision = self.update_revision(it).unwrap_or(&self.input.spec.revision);
         if self.next_state.state().intent(&it.address).is_none() {
-            self.join_wave(it)?;
+            self.join_wave_with_own_node(it)?;
         }
         self.start(&it.address, OperationKind::Update, revision, 0)?;
         self.check_deregistered(it)?;
@@ -374,7 +382,9 @@ impl<'s> Planner<'s> {
                 || match input.state.intent(address).map(|intent| intent.kind) {
                     None | Some(OperationKind::Repair) => false,
                     Some(OperationKind::Create) => input.observed.member(address).nodes.is_empty(),
-                    Some(OperationKind::Update | OperationKind::Remove) => true,
+                    // A slot that stays only loses its second machine.
+                    Some(OperationKind::Remove) => address.slot().is_none() || input.spec.content_of(address).is_none(),
+                    Some(OperationKind::Update) => true,
                 }
         };
         let is_lost = |address: &Address| {

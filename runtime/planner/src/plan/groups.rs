@@ -7,7 +7,7 @@ use kit_model::{
     OperationKind, RevisionId, Role, Spec, Token,
 };
 
-use super::member::has_wanted_settings;
+use super::node_settings::has_wanted_settings;
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::observed::ObservedState;
 use crate::reconcile_state::ReconcileState;
@@ -17,7 +17,7 @@ use crate::repair::machine_request;
 const MAX_REPORTED_SLOTS: usize = 16;
 
 /// Maximum number of ranges of slots in a new batch, so that it fits into the cluster state.
-const MAX_RANGES: usize = 64;
+pub(super) const MAX_RANGES: usize = 64;
 
 impl<'s> Planner<'s> {
     /// Plans the next step of each member. Members with an open operation come first, in the order of their turns.
@@ -128,7 +128,7 @@ impl<'s> Planner<'s> {
         self.may_disrupt(it)?;
         self.check_failures(&it.address)?;
         let revision = self.update_revision(it)?;
-        self.join_wave(it)?;
+        self.join_wave_with_own_node(it)?;
         self.start(&it.address, OperationKind::Update, revision, 0)?;
         self.check_deregistered(it)?;
         if !self.drain_for_update(it)? {
@@ -167,7 +167,7 @@ impl<'s> Planner<'s> {
                 return self.wait(Some(address), Condition::Budget { unavailable, allowed });
             } else if let Err(condition) = self.check_failures(address) {
                 self.wait(Some(address), condition);
-            } else if let Err(condition) = self.join_wave(&it) {
+            } else if let Err(condition) = self.join_wave_with_own_node(&it) {
                 // Another node may fit the budgets of services.
                 let is_own = matches!(condition, Condition::ServiceBudget { .. } | Condition::ServiceWouldEnd { .. });
                 if self.blocked.len() - reported < MAX_REPORTED_SLOTS {
@@ -190,13 +190,17 @@ impl<'s> Planner<'s> {
     pub(super) fn repair_and_update_slots(&mut self, group: &'s GroupSpec) {
         let input = self.input;
         let state = input.state;
-        let mut healthy = 0;
+        let (mut healthy, mut in_wave, mut additional) = (0, 0, 0);
         let mut unfinished = BTreeSet::new();
         let (mut outdated, mut empty, mut broken) = (Vec::new(), Vec::new(), Vec::new());
         for address in group.addresses() {
-            let it = MemberContext::new(input, group, &address);
             let is_single = state.operations.contains_key(&address);
             let batch = state.batch_of(&address).filter(|_| !is_single);
+            if batch.is_some_and(|batch| batch.stage.is_some()) {
+                in_wave += 1;
+                continue;
+            }
+            let it = MemberContext::new(input, group, &address);
             let is_idle = batch.is_none() && !is_single;
             let is_ending = it.observed.live().any(|machine| input.inventory.ending.contains(&machine.id));
             if is_healthy_slot(&it) && !is_ending {
@@ -209,10 +213,13 @@ impl<'s> Planner<'s> {
                 continue;
             }
             unfinished.extend(batch.map(|batch| batch.generation));
+            additional += u32::from(it.observed.live().nth(1).is_some());
             let is_empty = is_idle && it.observed.live().next().is_none() && !state.failures.contains_key(&address);
             if is_empty { &mut empty } else { &mut broken }.push(it);
         }
-        self.next_state.retain_batches(|batch| batch.group != group.name || unfinished.contains(&batch.generation));
+        self.next_state.retain_batches(|batch| {
+            batch.group != group.name || batch.stage.is_some() || unfinished.contains(&batch.generation)
+        });
 
         // Open operations first, because their number is limited.
         broken.sort_by_key(|it| !state.operations.contains_key(&it.address));
@@ -227,25 +234,76 @@ impl<'s> Planner<'s> {
         let group_address = Address::from(group.name.as_str());
         let result = self.create_slots(group, &empty);
         self.report(&group_address, result);
-        let missing = (group.count - healthy) as usize;
-        if missing > MAX_REPORTED_SLOTS {
-            self.wait(Some(&group_address), Condition::CreatingNodes { healthy, of: group.count });
+        let missing = group.count - healthy - in_wave;
+        if missing as usize > MAX_REPORTED_SLOTS {
+            self.wait(Some(&group_address), Condition::CreatingNodes { healthy: healthy + in_wave, of: group.count });
         }
 
-        if outdated.is_empty() {
-            return;
+        // Updates come last, because they count the slots that are being repaired.
+        if let Some(wave) = state.waves().find(|wave| wave.group == group.name) {
+            self.continue_wave(group, wave, missing);
+        } else if !outdated.is_empty() {
+            let result = self.update_slots(group, outdated, missing, additional);
+            self.report(&group_address, result);
         }
+    }
+
+    /// Starts to update `outdated` slots. `unavailable` slots are not healthy, and `additional` ones have a second machine.
+    fn update_slots(
+        &mut self,
+        group: &'s GroupSpec,
+        outdated: Vec<MemberContext<'s>>,
+        unavailable: u32,
+        additional: u32,
+    ) -> StepResult {
         if let Some(surplus) = self.surplus(group) {
             // A replaced machine could not be created again before that.
-            return self.wait(Some(&group_address), Condition::WaitingForRemoval { surplus: surplus.clone() });
+            return Err(Condition::WaitingForRemoval { surplus: surplus.clone() });
         }
-        if self.stopped_update(group).is_some() && outdated.len() > MAX_REPORTED_SLOTS {
-            outdated.sort_by_key(|it| !self.is_ordered(it));
-            outdated.truncate(1);
+        let operations = self.next_state.state().operations.keys().filter(|address| address.group() == group.name);
+        let unavailable = unavailable.max(u32::try_from(operations.count()).unwrap_or(u32::MAX));
+        let (ordinary, mut others): (Vec<_>, Vec<_>) = outdated.into_iter().partition(|it| self.fits_wave(it));
+        if self.stopped_update(group).is_some() && others.len() > MAX_REPORTED_SLOTS {
+            others.sort_by_key(|it| !self.is_ordered(it));
+            others.truncate(1);
         }
-        let operations =
-            self.next_state.state().operations.keys().filter(|address| address.group() == group.name).count();
-        self.update_within_budget(group, outdated, missing.max(operations));
+        let before = self.next_state.state().operations.len();
+        self.update_within_budget(group, others, unavailable as usize);
+        if ordinary.is_empty() || self.next_state.state().operations.len() > before {
+            return Ok(());
+        }
+        self.start_wave(group, ordinary, unavailable, additional)
+    }
+
+    /// Shortens the conditions from the index `first` on, so that a wave of thousands of slots has a readable status.
+    pub(super) fn limit_conditions(&mut self, first: usize) {
+        let excess = self.blocked.split_off(self.blocked.len().min(first + MAX_REPORTED_SLOTS));
+        self.blocked
+            .extend(excess.into_iter().filter(|blocked| blocked.reason.needs_action()).take(MAX_REPORTED_SLOTS));
+    }
+
+    /// Returns a batch of this plan's generation for `slots`, in ascending order. `None` without any.
+    pub(super) fn new_batch(
+        &self,
+        group: &GroupSpec,
+        kind: OperationKind,
+        revision: &RevisionId,
+        slots: &[&MemberContext<'s>],
+    ) -> Option<Batch> {
+        let (input, first) = (self.input, &slots.first()?.address);
+        let generation = self.next_state.generation();
+        let token = Token::of_generation(&input.state.uid, first, generation);
+        Some(Batch {
+            kind,
+            stage: None,
+            group: group.name.clone(),
+            slots: ranges(slots.iter().filter_map(|it| it.address.slot())),
+            generation,
+            revision: revision.clone(),
+            request: machine_request(&input.state.uid, input.specs.get(revision)?, first, generation, token)?.hash,
+            request_slot: first.slot()?,
+            begun_wall_ms: input.now.wall_ms,
+        })
     }
 
     /// Creates machines for empty slots, as many as one lease allows. Several slots become one batch.
@@ -286,17 +344,7 @@ impl<'s> Planner<'s> {
         let request = |address: &Address| {
             machine_request(uid, spec, address, generation, Token::of_generation(uid, address, generation))
         };
-        let (Some(first_slot), Some(first)) = (first.address.slot(), request(&first.address)) else { return Ok(()) };
-        let batch = Batch {
-            kind,
-            group: group.name.clone(),
-            slots: ranges(chosen.iter().filter_map(|it| it.address.slot())),
-            generation,
-            revision: revision.clone(),
-            request: first.hash,
-            request_slot: first_slot,
-            begun_wall_ms: input.now.wall_ms,
-        };
+        let Some(batch) = self.new_batch(group, kind, revision, &chosen) else { return Ok(()) };
         self.next_state.start_batch(batch, input.policy)?;
         for request in chosen.iter().filter_map(|it| request(&it.address)) {
             let address = request.address.clone();
@@ -386,7 +434,7 @@ fn counts(machine: &Machine) -> bool {
 }
 
 /// True if a slot has one machine, and its node is ready with the settings of the group.
-fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
+pub(super) fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
     let is_settled = match it.observed.nodes[..] {
         _ if it.group.role == Role::Plain => true,
         [node] => node.availability != Availability::Drain && has_wanted_settings(it.group, &it.address, node),
@@ -396,14 +444,14 @@ fn is_healthy_slot(it: &MemberContext<'_>) -> bool {
 }
 
 /// Keeps the slots of the first [`MAX_RANGES`] ranges.
-fn limit_ranges(slots: &mut Vec<&MemberContext<'_>>) {
+pub(super) fn limit_ranges(slots: &mut Vec<&MemberContext<'_>>) {
     if let Some(&(first, _)) = ranges(slots.iter().filter_map(|it| it.address.slot())).get(MAX_RANGES) {
         slots.retain(|it| it.address.slot() < Some(first));
     }
 }
 
 /// Returns ascending numbers as ranges that include both ends.
-fn ranges(slots: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
+pub(super) fn ranges(slots: impl Iterator<Item = u32>) -> Vec<(u32, u32)> {
     let mut ranges: Vec<(u32, u32)> = Vec::new();
     for slot in slots {
         match ranges.last_mut() {

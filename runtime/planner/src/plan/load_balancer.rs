@@ -2,7 +2,9 @@
 //!
 //! The load balancer's own health checks handle machines that fail. Each wait has a limit, and no repair waits.
 
-use kit_model::{Action, Address, Condition, LoadBalancer, Machine, MachineId, MachineState, TargetState};
+use kit_model::{
+    Action, Address, Condition, LoadBalancer, Machine, MachineId, MachineState, OperationKind, TargetState, WaveStage,
+};
 
 use super::member::is_former;
 use super::{MemberContext, Planner, StepResult};
@@ -35,9 +37,7 @@ impl<'s> Planner<'s> {
         let leaving = select(&|it| {
             !is_wanted(it) && balancer.targets.get(&it.id).is_some_and(|state| *state != TargetState::Draining)
         });
-        let new = select(&|it| {
-            is_wanted(it) && !balancer.is_registered(&it.id) && input.observed.is_healthy(&it.ownership.address)
-        });
+        let new = select(&|it| is_wanted(it) && !balancer.is_registered(&it.id) && self.is_ready_target(it));
         let load_balancer = balancer.id.clone();
         // Deregistrations first: a load balancer with the maximum number of targets refuses new ones.
         if !leaving.is_empty() {
@@ -50,23 +50,45 @@ impl<'s> Planner<'s> {
         }
     }
 
+    /// True if a machine may get connections. A successor does while the former machine of its slot still runs.
+    fn is_ready_target(&self, machine: &Machine) -> bool {
+        let (input, address) = (self.input, &machine.ownership.address);
+        match input.spec.group_of(address).filter(|_| address.slot().is_some()) {
+            Some(group) => input.observed.member(address).serves(machine, group.role),
+            None => input.observed.is_healthy(address),
+        }
+    }
+
     /// True if a machine is terminated, or will be soon.
     fn is_leaving(&self, machine: &Machine) -> bool {
-        let operation = self.next_state.state().operations.get(&machine.ownership.address);
+        let (input, state, address) = (self.input, self.next_state.state(), &machine.ownership.address);
+        let operation = state.operations.get(address);
+        let stage = state.wave_of(address).and_then(|wave| wave.stage_of_former(&machine.ownership));
+        let is_surplus = || {
+            let it = MemberContext::new(input, input.group_or_removed(address.group()), address);
+            self.kept_machine(&it).is_some_and(|kept| kept.id != machine.id)
+        };
         matches!(machine.state, MachineState::ShuttingDown | MachineState::Terminated)
+            || matches!(stage, Some(WaveStage::Drain | WaveStage::Terminate))
+            || (operation.is_some_and(|it| it.kind == OperationKind::Remove) && is_surplus())
             || self.input.inventory.ending.contains(&machine.id)
             || operation.is_some_and(|it| is_former(it, machine) || it.pending_termination.contains(&machine.id))
     }
 
     /// Checks that no load balancer has connections to the machine of an open operation.
     pub(super) fn check_deregistered(&self, it: &MemberContext<'s>) -> StepResult {
+        it.observed.live().try_for_each(|machine| self.check_machine_deregistered(&it.address, machine))
+    }
+
+    /// [`Self::check_deregistered`] for one machine of `member`.
+    pub(super) fn check_machine_deregistered(&self, member: &Address, machine: &Machine) -> StepResult {
         let input = self.input;
         for (address, balancer) in &input.inventory.load_balancers {
             let is_target = match balancer.error {
-                Some(_) => input.spec.is_target_of(&it.address, address),
-                None => it.observed.live().any(|machine| balancer.targets.contains_key(&machine.id)),
+                Some(_) => input.spec.is_target_of(member, address),
+                None => balancer.targets.contains_key(&machine.id),
             };
-            let left_ms = input.timer(DEREGISTER_MS, input.reconcile_state.operation_for(&it.address, input.now));
+            let left_ms = input.timer(DEREGISTER_MS, input.reconcile_state.operation_for(member, input.now));
             if is_target && left_ms > 0 {
                 return Err(Condition::LeavingLoadBalancer { load_balancer: address.clone(), left_ms });
             }

@@ -4,16 +4,13 @@
 //! [`Planner::create_machine`] (its volume, then the machine), [`Planner::repair_machine`] (attach the volume),
 //! [`Planner::repair_node`] (wait for the node) and [`Planner::finish_operation`].
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, Availability, BootReport, Condition, Generation, GroupSpec, HostProblem, MEMBER_LABEL,
-    Machine, MachineId, MachineRequest, MachineState, NewNodeReason, Node, NodeRole, NodeState, Operation,
-    OperationKind, Reachability, RevisionId, Role, ServiceStage, Token, Volume, VolumeSource,
+    Action, Address, Approval, BootReport, Condition, HostProblem, Machine, MachineId, MachineRequest, MachineState,
+    NewNodeReason, Node, NodeRole, NodeState, Operation, OperationKind, Reachability, RevisionId, Role, Token, Volume,
 };
 
-use super::service::former_volume;
 use super::{MemberContext, Planner, RESERVED_OPERATIONS, StepResult};
 use crate::observed::NodeHealth;
 use crate::repair::{self, RepairStep, machine_request, with_boot};
@@ -41,13 +38,14 @@ impl<'s> Planner<'s> {
         if let Some(machine) = pending.find(|machine| !machine.state.is_terminal()) {
             return self.terminate(it, machine);
         }
+        let live: Vec<&'s Machine> = it.observed.live().collect();
         if operation.as_ref().is_some_and(|operation| operation.availability.is_some())
+            && live.len() < 2
             && let Err(condition) = self.check_failures(&it.address)
         {
             self.give_up(&it.address);
             return Err(condition);
         }
-        let live: Vec<&Machine> = it.observed.live().collect();
         match live[..] {
             [] => self.replace_machine(it, operation.as_ref()),
             [machine] => match self.input.inventory.problems.get(&machine.id) {
@@ -75,6 +73,9 @@ impl<'s> Planner<'s> {
             return Err(condition);
         }
         self.check_join_is_over(it, machine)?;
+        if !self.drain_returned(it, machine)? {
+            return Ok(());
+        }
         self.note_stopped(it);
         let action = Action::TerminateMachine { machine: machine.id.clone() };
         self.add_step(&it.address, action, format!("machine {} must be terminated", machine.id))
@@ -88,9 +89,7 @@ impl<'s> Planner<'s> {
         if !it.is_manager() {
             self.check_no_vote(it)?;
         }
-        // Without engine labels and without a record, only the machine's IP address tells whose node this is.
-        let is_anonymous = |node: &&Node| !node.claims(&it.address) && !node.is_recorded_as(&it.address);
-        if let Some(node) = it.observed.node_of(machine).filter(is_anonymous) {
+        if let Some(node) = it.anonymous_node(machine) {
             return self.record_node(&it.address, node);
         }
         self.next_state.operation(&it.address)?.pending_termination.insert(machine.id.clone());
@@ -98,42 +97,6 @@ impl<'s> Planner<'s> {
         self.check_join_is_over(it, machine)?;
         self.note_stopped(it);
         self.add_step(&it.address, Action::TerminateMachine { machine: machine.id.clone() }, why)
-    }
-
-    /// Records the member or slot of a node in the Swarm.
-    pub(super) fn record_node(&mut self, address: &Address, node: &Node) -> StepResult {
-        let mut labels = BTreeMap::clone(&node.labels);
-        labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
-        let action = Action::SetLabels { node: node.id.clone(), version: node.version, labels };
-        self.add_step(address, action, "set the member of this node in the Swarm")
-    }
-
-    /// Terminates one of several machines. The one with the volume and a ready node stays.
-    fn terminate_surplus(&mut self, it: &MemberContext<'s>, live: &[&Machine]) -> StepResult {
-        if let Some(unknown) = live.iter().find(|machine| machine.state == MachineState::Unknown) {
-            return repair::check_running(unknown);
-        }
-        if !self.input.inventory.complete {
-            return Err(Condition::PartialListing);
-        }
-        let holder = it.observed.volume().and_then(Volume::holder).map(|holder| &holder.machine);
-        let rank = |machine: &&&Machine| {
-            let is_ready = it.observed.node_of(machine).is_some_and(|node| node.state == NodeState::Ready);
-            (holder == Some(&machine.id), is_ready, machine.ownership.generation, machine.id.clone())
-        };
-        let kept = live.iter().max_by_key(rank).map(|machine| &machine.id);
-        let is_surplus = |machine: &&&Machine| Some(&machine.id) != kept && machine.state != MachineState::ShuttingDown;
-        let machines = live.iter().map(|machine| machine.id.clone()).collect();
-        self.wait(Some(&it.address), Condition::TwoMachines { machines });
-        let (Some(kept), Some(surplus)) = (kept, live.iter().find(is_surplus)) else { return Ok(()) };
-        if it.address == *self.input.me {
-            return Ok(());
-        }
-        if it.is_manager() {
-            self.may_repair(it)?;
-        }
-        self.start_repair(&it.address)?;
-        self.mark_and_terminate(it, surplus, &format!("machine {kept} replaced it"))
     }
 
     /// Replaces a machine that is terminated or no longer listed.
@@ -172,7 +135,11 @@ impl<'s> Planner<'s> {
         // Before a request is recorded, only a volume may have been requested.
         let is_unsent =
             operation.request_hash.is_none() && input.state.operations.contains_key(address) && !is_new_volume;
-        if *wanted != operation.revision && (is_unsent || self.confirmation_wait_ms(it) == 0) {
+        // A wave stays together as long as its revision creates the right machines.
+        let content = |revision| input.specs.get(revision).and_then(|spec| spec.content_of(address));
+        let is_right = *wanted == operation.revision
+            || (input.state.wave_of(address).is_some() && content(wanted) == content(&operation.revision));
+        if !is_right && (is_unsent || self.confirmation_wait_ms(it) == 0) {
             self.next_state.start(address, operation.kind, wanted, 0, input.policy)?;
             let restarted = self.next_state.state().operation(address);
             return restarted.map_or(Ok(()), |restarted| self.create_machine(it, &restarted));
@@ -277,6 +244,10 @@ impl<'s> Planner<'s> {
         let hash = request.hash.clone();
         let why = it.observed.dead().map_or("none exists".to_owned(), |dead| format!("machine {} is gone", dead.id));
         self.send_creation(address, request, why)?;
+        if operation.kind == OperationKind::Remove {
+            // The removal was taken back, and its operation would give the new machine no join ticket.
+            self.next_state.operation(address)?.kind = OperationKind::Repair;
+        }
         let is_new = operation.generation == self.next_state.generation();
         if operation.request_hash.is_none() && (is_new || input.state.operations.contains_key(address)) {
             self.next_state.operation(address)?.request_hash = Some(hash);
@@ -590,7 +561,7 @@ impl<'s> Planner<'s> {
         it: &MemberContext<'s>,
         operation: Option<&Operation>,
         machine: &Machine,
-        node: Option<&Node>,
+        node: Option<&'s Node>,
     ) -> StepResult {
         let input = self.input;
         let address = &it.address;
@@ -611,9 +582,21 @@ impl<'s> Planner<'s> {
             self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
             return Ok(());
         };
+        if input.state.wave_of(address).is_some() {
+            // The wave checks all its slots together.
+            return Ok(());
+        }
         if operation.rebooted {
             // The operation must still be open when a late reboot arrives.
             self.check_reboot_settled(address)?;
+        }
+        let stays_in_slot = it.member.is_none() && machine.ownership.generation < operation.generation;
+        if stays_in_slot
+            && operation.availability.is_some()
+            && let left_ms @ 1.. = input.settle_left_ms()
+        {
+            // Only the operation can take back a drain that arrives late.
+            return Err(Condition::WaveCancelled { left_ms });
         }
         // A new machine has Kit's engine labels. A node without them may be that of the former machine, which is not reported as down yet.
         let may_be_former = operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
@@ -625,6 +608,10 @@ impl<'s> Planner<'s> {
         }
         if operation.kind == OperationKind::Update {
             self.check_registered(it, machine)?;
+            if let Some(why) = self.health_failure(it, machine, &operation.revision)? {
+                self.next_state.fail(address, &why);
+                self.next_state.stop_update(&it.group.name, address);
+            }
             self.check_tasks_returned(it)?;
         }
         if input.state.operations.contains_key(address) {
@@ -663,30 +650,6 @@ impl<'s> Planner<'s> {
         self.add_step(address, Action::RemoveNode { node: node.id.clone() }, why)
     }
 
-    /// Corrects labels and availability of a node. Returns false if they are right.
-    fn change_node(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>, node: &Node) -> StepResult<bool> {
-        let address = &it.address;
-        let (id, version) = (node.id.clone(), node.version);
-        let set = |availability| Action::SetAvailability { node: id.clone(), version, availability };
-        if let Some(former) = operation.and_then(|operation| operation.availability)
-            && node.availability != former
-        {
-            self.add_step(address, set(former), "restore its availability")?;
-            return Ok(true);
-        }
-        let (action, why) = if let Some(labels) = wanted_labels(it.group, address, node) {
-            (Action::SetLabels { node: id, version, labels }, "labels are outdated")
-        } else if let Some(availability) = wanted_availability(it.group, node) {
-            let why = if it.group.tasks { "its group runs services" } else { "its group runs no services" };
-            (set(availability), why)
-        } else {
-            return Ok(false);
-        };
-        self.start_repair(address)?;
-        self.add_step(address, action, why)?;
-        Ok(true)
-    }
-
     /// Replaces the former machine in an update. Its node is drained first.
     fn continue_update(&mut self, it: &MemberContext<'s>, machine: &Machine, node: Option<&Node>) -> StepResult {
         let input = self.input;
@@ -704,51 +667,6 @@ impl<'s> Planner<'s> {
         }
         self.mark_and_terminate(it, machine, &self.update_reason(it, machine))
     }
-
-    /// Drains the node of an update. Returns true once its tasks run elsewhere, and at once for a manager of a Swarm without
-    /// services. An empty node is drained too, so that it gets no task of another one.
-    pub(super) fn drain_for_update(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
-        let input = self.input;
-        let Some(node) = it.ready_node() else { return Ok(true) };
-        input.services()?;
-        let operation = self.next_state.state().operations.get(&it.address);
-        let is_draining = operation.is_some_and(|operation| operation.availability.is_some());
-        if it.is_manager() && !is_draining && !input.swarm.workload.has_services() {
-            return Ok(true);
-        }
-        if node.availability != Availability::Drain {
-            self.confirm_wave(it, node)?;
-        }
-        if !self.drain(&it.address, node, it.group.drain_ms)? {
-            return Ok(false);
-        }
-        self.check_tasks_moved(&it.address, node, it.group)?;
-        Ok(true)
-    }
-
-    /// Drains a node before its machine is terminated. Returns true once its tasks have moved, or the time is over.
-    pub(super) fn drain(&mut self, address: &Address, node: &Node, drain_ms: u64) -> StepResult<bool> {
-        let input = self.input;
-        let left_ms = input.timer(drain_ms, input.reconcile_state.draining_for(node, input.now));
-        if node.availability == Availability::Drain {
-            if left_ms == 0 {
-                return Ok(true);
-            }
-            input.services()?;
-            return match node.running_tasks {
-                0 => Ok(true),
-                tasks => Err(Condition::Draining { tasks, left_ms }),
-            };
-        }
-        // The former availability is restored if the node stays.
-        self.next_state.operation(address)?.availability.get_or_insert(node.availability);
-        let (id, version) = (node.id.clone(), node.version);
-        let action = Action::SetAvailability { node: id, version, availability: Availability::Drain };
-        match self.add_step(address, action, "moving its tasks to other nodes before its machine is replaced") {
-            Err(condition) if left_ms > 0 => Err(condition),
-            sent => Ok(sent.is_err()),
-        }
-    }
 }
 
 /// Returns the condition of a service that is not healthy yet.
@@ -763,345 +681,4 @@ pub(super) fn is_former(operation: &Operation, machine: &Machine) -> bool {
     operation.kind == OperationKind::Update
         && operation.pending_termination.is_empty()
         && machine.ownership.generation < operation.generation
-}
-
-/// Node label with the names of the labels that come from the file. Kit removes only those; others belong to operators.
-const OWN_LABELS: &str = "kit.labels";
-
-/// Node label of groups without services. On nodes with it, Kit controls the availability; on others, operators do.
-const NO_TASKS: &str = "kit.no-tasks";
-
-/// Returns true if a node has the labels and the availability of its group.
-pub(super) fn has_wanted_settings(group: &GroupSpec, address: &Address, node: &Node) -> bool {
-    wanted_labels(group, address, node).is_none() && wanted_availability(group, node).is_none()
-}
-
-/// True if a node has the labels of its group, and none that the group no longer has.
-#[must_use]
-pub fn has_labels_of(group: &GroupSpec, node: &Node) -> bool {
-    let mut own = node.labels.get(OWN_LABELS).into_iter().flat_map(|names| names.split(','));
-    own.all(|name| group.labels.contains_key(name) || !node.labels.contains_key(name))
-        && group.labels.iter().all(|(name, value)| node.labels.get(name) == Some(value))
-}
-
-/// Returns the labels of a node if they must change: those of its group, and the record of its member.
-fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BTreeMap<String, String>> {
-    // Set before the node is drained, and removed after it accepts tasks again.
-    let is_marked = match node.availability {
-        Availability::Drain => node.labels.contains_key(NO_TASKS),
-        Availability::Active | Availability::Pause => !group.tasks,
-    };
-    let own_names = Vec::from_iter(group.labels.keys().map(String::as_str)).join(",");
-    let reserved = [
-        (OWN_LABELS, (!group.labels.is_empty()).then_some(own_names.as_str())),
-        (NO_TASKS, is_marked.then_some("true")),
-    ];
-    // Thousands of slots would need as many writes, so their engine labels suffice as long as they are there.
-    let needs_record = (address.slot().is_none() || !node.claims(address)) && !node.is_recorded_as(address);
-    let has_label = |(name, value): &(&str, Option<&str>)| node.labels.get(*name).map(String::as_str) == *value;
-    if !needs_record && reserved.iter().all(has_label) && has_labels_of(group, node) {
-        return None;
-    }
-    let mut labels = BTreeMap::clone(&node.labels);
-    for name in labels.remove(OWN_LABELS).iter().flat_map(|names| names.split(',')) {
-        labels.remove(name);
-    }
-    labels.extend(group.labels.clone());
-    if !group.labels.is_empty() {
-        labels.insert(OWN_LABELS.to_owned(), own_names);
-    }
-    if needs_record {
-        labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
-    }
-    labels.remove(NO_TASKS);
-    labels.extend(is_marked.then(|| (NO_TASKS.to_owned(), "true".to_owned())));
-    (labels != *node.labels).then_some(labels)
-}
-
-/// Returns the availability of a node if Kit controls it and it must change.
-fn wanted_availability(group: &GroupSpec, node: &Node) -> Option<Availability> {
-    let wanted = if group.tasks { Availability::Active } else { Availability::Drain };
-    let is_drained = node.availability == Availability::Drain;
-    (node.labels.contains_key(NO_TASKS) && is_drained == group.tasks).then_some(wanted)
-}
-
-/// Volume of a member. It is created once, detached only from terminated machines, and replaced only with an operator's approval.
-impl<'s> Planner<'s> {
-    /// Prepares the volume for a new machine. Returns true once it is free.
-    pub(super) fn prepare_volume(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult<bool> {
-        let input = self.input;
-        let address = &it.address;
-        let mut restore = self.restore_order(address);
-        if restore.as_ref().is_some_and(|(_, after)| operation.generation < *after) {
-            let left_ms = self.confirmation_wait_ms(it);
-            let has_volume = it.observed.volume().is_some();
-            if left_ms == 0 || (operation.request_hash.is_none() && has_volume) {
-                // With the generation of this operation, a new volume would look like one from before the order.
-                return self
-                    .next_state
-                    .start(address, operation.kind, &operation.revision, 0, input.policy)
-                    .map(|()| false);
-            }
-            if !has_volume {
-                return Err(Condition::OutcomeUnknown { what: "create volume".to_owned(), left_ms });
-            }
-            // It may have created a machine already, which gets the former volume. The order follows.
-            restore = None;
-        }
-        // The data of a member that left its service is of no use when it joins again.
-        let joined = self.service_member(it).filter(|member| member.stage == ServiceStage::Joining);
-        let is_replaced = restore.is_some() || self.is_approved(&Approval::ReplaceVolume(address.clone()));
-        let Some(volume) = it.observed.volume() else {
-            input.check_absence(input.reconcile_state.volume_absence(address))?;
-            if self.has_lost_volume(it) {
-                if !is_replaced {
-                    let is_started = self.next_state.state().operations.contains_key(address);
-                    if is_started && operation.request_hash.is_none() && !operation.stops_machine() {
-                        // Other members do not wait until an operator decides.
-                        self.end(address);
-                    }
-                    return Err(it.volume_deleted());
-                }
-                if !self.remove_nodes(it)? {
-                    return Ok(false);
-                }
-                if restore.is_none() {
-                    self.join_service(it, operation.generation);
-                }
-            }
-            self.create_volume(it, operation)?;
-            return Ok(false);
-        };
-        let is_former = match (&restore, joined) {
-            (Some((source, after)), _) => !source.is_restored(volume, *after),
-            (None, Some(member)) => volume.ownership.generation < member.since,
-            (None, None) => is_replaced && volume.ownership.generation < operation.generation,
-        };
-        if is_former && !is_replaced {
-            return Err(former_volume(volume));
-        }
-        let is_new_node = is_former || self.is_approved(&Approval::Rejoin(address.clone()));
-        if (is_new_node && !self.remove_nodes(it)?) || !self.free_volume(it, volume)? {
-            return Ok(false);
-        }
-        if is_former {
-            self.add_step(
-                address,
-                Action::RetireVolume { volume: volume.id.clone() },
-                if restore.is_some() {
-                    "an operator restores another one"
-                } else {
-                    "replacing the volume was approved"
-                },
-            )?;
-        } else if restore.is_some() {
-            self.next_state.end_order(address);
-            self.keep_service_data(it);
-        } else if is_replaced {
-            // An approval to rejoin stays: the volume may be from a snapshot that the operator gave up.
-            self.next_state.withdraw(&Approval::ReplaceVolume(address.clone()));
-        }
-        Ok(!is_former)
-    }
-
-    /// Withdraws the approval to replace a volume once the operation has created the new one, so that it never retires that one, too. Only
-    /// if a machine refuses the new volume, an approval can be meant for it.
-    fn use_volume_approval(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
-        let Some((operation, volume)) = operation.zip(it.observed.volume()) else { return };
-        let is_refused = matches!(self.input.reconcile_state.boot_report(&it.address), Some(BootReport::Refused(_)));
-        if volume.ownership.generation >= operation.generation && !is_refused {
-            self.next_state.withdraw(&Approval::ReplaceVolume(it.address.clone()));
-        }
-    }
-
-    /// Detaches a volume from a terminated machine. Returns true once it is free.
-    pub(super) fn free_volume(&mut self, it: &MemberContext<'s>, volume: &Volume) -> StepResult<bool> {
-        let Some((action, why)) = repair::volume_step(volume, None, self.input.inventory)? else { return Ok(true) };
-        self.start_repair(&it.address)?;
-        self.add_step(&it.address, action, why)?;
-        Ok(false)
-    }
-
-    fn create_volume(&mut self, it: &MemberContext<'s>, operation: &Operation) -> StepResult {
-        let input = self.input;
-        let Some((member, properties)) = it.member.and_then(|member| Some((member, member.volume.clone()?))) else {
-            return Ok(());
-        };
-        if operation.request_hash.is_some() {
-            // The volume existed when the machine was requested, so the token of this generation may be used.
-            let left_ms = self.confirmation_wait_ms(it);
-            if left_ms > 0 && it.observed.machines.iter().all(|it| it.ownership.generation < operation.generation) {
-                return Err(Condition::OutcomeUnknown { what: "create machine".to_owned(), left_ms });
-            }
-            return self.count_failure(it, operation, "its volume was deleted before it was ready", None);
-        }
-        let token = Token::of_volume(&input.state.uid, &it.address, operation.generation);
-        if input.reconcile_state.retries.is_lost(&it.address, &token, input.inventory.at) {
-            return self.count_failure(it, operation, "the provider does not list the new volume", None);
-        }
-        let source = self.restore_order(&it.address).map(|(source, _)| source);
-        let action = Action::CreateVolume {
-            address: it.address.clone(),
-            generation: operation.generation,
-            properties,
-            machine: Arc::clone(&member.machine),
-            ip: member.ip,
-            snapshot: source.as_ref().and_then(VolumeSource::snapshot).cloned(),
-            token,
-        };
-        if source.is_some() {
-            // Its Swarm state is as old as its data: a manager with an old Raft log could break the promises of the quorum.
-            self.next_state.approve(Approval::Rejoin(it.address.clone()));
-        }
-        self.add_volume_step(it, source, action, "none exists")
-    }
-
-    /// Requests a missing volume: the retired one if that is the `source`, or else the `creation`.
-    pub(super) fn add_volume_step(
-        &mut self,
-        it: &MemberContext<'s>,
-        source: Option<VolumeSource>,
-        creation: Action,
-        why: &str,
-    ) -> StepResult {
-        match source {
-            Some(VolumeSource::Retired(volume)) => {
-                self.add_step(&it.address, Action::ReturnVolume { volume }, "an operator wants it back")
-            }
-            _ => self.add_step(&it.address, creation, why),
-        }
-    }
-
-    /// Returns the data that an operator wants for a member, and the first generation of its new volume.
-    pub(super) fn restore_order(&self, address: &Address) -> Option<(VolumeSource, Generation)> {
-        let approvals = self.next_state.state().approvals.iter();
-        approvals.filter(|approval| approval.address() == address).find_map(Approval::restoration)
-    }
-
-    /// Takes due snapshots of healthy members. Others wait, so that no request of a repair is lost among them.
-    pub(super) fn take_snapshots(&mut self) {
-        let input = self.input;
-        for wanted in input.spec.volumes() {
-            let (address, member) = (&wanted.address, &wanted.member.address);
-            let Some(policy) = wanted.snapshots else { continue };
-            let Some(volume) = input.observed.member(address).volume() else { continue };
-            let since_wall_ms = input.now.wall_ms.saturating_sub(policy.every_ms);
-            let is_due =
-                input.inventory.snapshots.get(&volume.id).is_some_and(|last| input.timer(*last, since_wall_ms) == 0);
-            let is_idle =
-                self.next_state.state().intent(member).is_none() && !self.steps.iter().any(|it| it.address == *address);
-            // An old snapshot may be the one that is wanted.
-            if is_due && is_idle && self.restore_order(address).is_none() && input.observed.is_healthy(member) {
-                let action = Action::TakeSnapshot { volume: volume.id.clone(), since_wall_ms, keep: policy.keep };
-                let result = self.add_step(address, action, "it is due");
-                self.report(address, result);
-            }
-        }
-    }
-
-    /// True if a member without a volume had one with state: the Swarm, the provider or the cluster state remembers it.
-    fn has_lost_volume(&self, it: &MemberContext<'s>) -> bool {
-        if let Some(member) = self.service_member(it) {
-            return member.stage == ServiceStage::Joined;
-        }
-        !it.observed.nodes.is_empty()
-            || self.is_approved(&Approval::Rejoin(it.address.clone()))
-            || (!it.is_manager() && (!it.observed.machines.is_empty() || self.had_volume(it)))
-    }
-
-    /// True if the member was healthy with a volume in the last good revision of its group.
-    fn had_volume(&self, it: &MemberContext<'s>) -> bool {
-        self.last_good(&it.group.name).is_some_and(|spec| spec.has_volume(&it.address))
-    }
-
-    /// Removes the nodes of a member that lost its state, after the demotion of managers. Returns true once none is left.
-    fn remove_nodes(&mut self, it: &MemberContext<'s>) -> StepResult<bool> {
-        let nodes = &it.observed.nodes;
-        if let Some(voter) = nodes.iter().find(|node| node.manager.is_some()) {
-            self.demote(it, voter)?;
-            return Ok(false);
-        }
-        let Some(first) = nodes.first() else {
-            // A manager that a person demoted before Kit had recorded it counts as the member's node only once it is down.
-            let unrecorded = self.input.swarm.nodes_of(&it.address).next();
-            return unrecorded.map_or(Ok(true), |node| Err(Condition::NodeStillReady { node: node.id.clone() }));
-        };
-        let gone: Option<&&Node> = nodes.iter().find(|node| it.observed.is_gone(node));
-        let node = gone.ok_or_else(|| Condition::NodeUnknown { node: first.id.clone() })?;
-        self.remove_node(&it.address, node, format!("node {} cannot come back", node.id))?;
-        Ok(false)
-    }
-
-    /// Creates the missing volume of a running machine.
-    pub(super) fn replace_missing_volume(&mut self, it: &MemberContext<'s>, machine: &Machine) -> StepResult {
-        self.input.check_absence(self.input.reconcile_state.volume_absence(&it.address))?;
-        if self.has_lost_volume(it) {
-            return self.replace_lost_state(it, machine, it.volume_deleted());
-        }
-        self.start_repair(&it.address)?;
-        let operation = self.next_state.state().operation(&it.address);
-        operation.map_or(Ok(()), |operation| self.create_volume(it, &operation))
-    }
-
-    /// Replaces a member that lost its Swarm state by a new node, after an operator approved `loss`.
-    pub(super) fn replace_lost_state(
-        &mut self,
-        it: &MemberContext<'s>,
-        machine: &Machine,
-        loss: Condition,
-    ) -> StepResult {
-        let address = &it.address;
-        let may_rejoin = matches!(loss, Condition::NewNode { keeps_disk: true, .. });
-        let is_approved = (may_rejoin && self.is_approved(&Approval::Rejoin(address.clone())))
-            || self.is_approved(&Approval::ReplaceVolume(address.clone()))
-            || self.restore_order(address).is_some();
-        if !is_approved {
-            return Err(loss);
-        }
-        self.check_failures(address)?;
-        if it.is_manager() {
-            self.may_repair(it)?;
-        }
-        let revision = self.repair_revision(it.group, address, Some(machine));
-        self.next_state.start(address, OperationKind::Repair, revision, 0, self.input.policy)?;
-        self.mark_and_terminate(it, machine, "replacing it was approved")
-    }
-
-    /// True if a new machine must discard the Swarm state on its volume. Only the cluster state orders that: an operator approved it, or
-    /// Kit itself removed the member's node. A missing node is no order.
-    pub(super) fn joins_as_new_node(&self, it: &MemberContext<'s>) -> bool {
-        it.has_volume()
-            && matches!(it.group.role, Role::Manager | Role::Worker)
-            && it.observed.nodes.is_empty()
-            && self.is_approved(&Approval::Rejoin(it.address.clone()))
-    }
-
-    /// Withdraws the order to discard the Swarm state once `operation` has a new node. The order was for the former node.
-    fn use_rejoin_order(&mut self, it: &MemberContext<'s>, operation: Option<&Operation>) {
-        let has_node =
-            |operation: &&Operation| it.observed.nodes.iter().any(|node| node.generation == Some(operation.generation));
-        if operation.filter(has_node).is_some_and(|operation| self.requests_new_node(it, operation)) {
-            self.next_state.withdraw(&Approval::Rejoin(it.address.clone()));
-        }
-    }
-
-    /// True if `operation` created `machine` with the order to discard the Swarm state on its volume.
-    fn is_rejoining(&self, it: &MemberContext<'s>, operation: Option<&Operation>, machine: &Machine) -> bool {
-        operation.is_some_and(|operation| {
-            operation.generation == machine.ownership.generation && self.requests_new_node(it, operation)
-        })
-    }
-
-    /// True if the recorded request of `operation` has the order to discard the Swarm state, and that order is still open.
-    fn requests_new_node(&self, it: &MemberContext<'s>, operation: &Operation) -> bool {
-        if !self.is_approved(&Approval::Rejoin(it.address.clone())) {
-            return false;
-        }
-        let uid = &self.input.state.uid;
-        let token = Token::of_generation(uid, &it.address, operation.generation);
-        let spec = self.input.specs.get(&operation.revision);
-        let request = spec.and_then(|spec| machine_request(uid, spec, &it.address, operation.generation, token));
-        let hash = request.map(|request| with_boot(request, |boot| boot.new_node = true).hash);
-        hash == operation.request_hash
-    }
 }

@@ -11,7 +11,7 @@ use kit_model::{
     NodeState, OperationKind, Role, SERVICE_TIMEOUT_MS,
 };
 
-use super::{MemberContext, Planner, StepResult};
+use super::{MemberContext, PlanInput, Planner, StepResult};
 use crate::observed::{NodeHealth, ObservedMember};
 use crate::repair::{self, RepairStep};
 
@@ -21,6 +21,13 @@ const DRAIN_MS: u64 = 300_000;
 /// Number of operations that removals of workers leave free. It is smaller than for creations, because slots may wait for a removal, and
 /// must not fill the cluster state before it.
 const RESERVED_WHILE_REMOVING: usize = 5;
+
+impl PlanInput<'_> {
+    /// Returns the settings of a group, or default ones if the revision no longer has it.
+    pub(super) fn group_or_removed(&self, name: &str) -> &GroupSpec {
+        self.spec.groups.get(name).unwrap_or_else(|| self.removed_workers.get_or_init(group_without_spec))
+    }
+}
 
 impl<'s> Planner<'s> {
     /// Demotes the voters that the revision no longer has.
@@ -42,6 +49,8 @@ impl<'s> Planner<'s> {
     pub(super) fn remove_workers(&mut self) {
         let input = self.input;
         let mut workers = self.removed(|member| !member.may_vote());
+        // A wave first gives its nodes back, or terminates their machines.
+        workers.retain(|it| input.state.wave_of(&it.address).is_none());
         // Open operations first, because their number is limited. Slots go from the last one down.
         workers.sort_by_cached_key(|it| {
             (
@@ -76,7 +85,7 @@ impl<'s> Planner<'s> {
                 }
             }
         }
-        for batch in &input.state.batches {
+        for batch in input.state.batches.iter().filter(|batch| batch.stage.is_none()) {
             for address in batch.addresses().filter(|address| input.spec.content_of(address).is_none()) {
                 // A machine that this plan terminates needs its operation.
                 if !self.next_state.state().operations.contains_key(&address) {
@@ -94,14 +103,7 @@ impl<'s> Planner<'s> {
             let is_left = observed.live().next().is_some() || !observed.nodes.is_empty();
             is_selected(observed) && (is_left || input.state.operations.contains_key(*address))
         };
-        let context = |address: &Address| {
-            let group = input
-                .spec
-                .groups
-                .get(address.group())
-                .unwrap_or_else(|| input.removed_workers.get_or_init(group_without_spec));
-            MemberContext::new(input, group, address)
-        };
+        let context = |address: &Address| MemberContext::new(input, input.group_or_removed(address.group()), address);
         input.observed.removed.iter().copied().filter(exists).map(context).collect()
     }
 
@@ -271,6 +273,7 @@ impl<'s> Planner<'s> {
         if !self.is_manager(address) && !input.state.operations.contains_key(address) {
             self.may_leave(it, self.unready_successor().as_ref())?;
         }
+        self.check_wave_is_final(address)?;
         if voter.is_healthy_voter() {
             self.may_demote(it)?;
             if !input.state.operations.contains_key(address) {
@@ -280,6 +283,8 @@ impl<'s> Planner<'s> {
             self.may_repair(it)?;
         }
         self.start(address, OperationKind::Remove, &input.spec.revision, 0)?;
+        // The slot leaves its wave, which records no demotion.
+        self.next_state.operation(address)?;
         let (node, version) = (voter.id.clone(), voter.version);
         if voter.role == NodeRole::Manager && !voter.is_recorded_as(address) {
             // The member may be added again before its node is removed, and only recorded nodes are promoted.
@@ -316,14 +321,18 @@ impl<'s> Planner<'s> {
             // An empty node would get the tasks of the others.
             if node.running_tasks > 0 || (self.input.swarm.workload.has_services() && !is_terminating) {
                 if !is_draining && !is_terminating && node.availability != Availability::Drain {
-                    self.join_wave(it)?;
+                    self.join_wave(it, node)?;
                 }
-                if !self.drain(&it.address, node, group.drain_ms)? {
+                let is_empty = match is_terminating {
+                    true => self.drain(&it.address, node, group.drain_ms)?,
+                    false => self.empty_node(it, node, group)?,
+                };
+                if !is_empty {
                     return Ok(());
                 }
             }
             if is_draining && !is_terminating {
-                self.check_tasks_moved(&it.address, node, group)?;
+                self.check_tasks_moved(&it.address, node, group, false)?;
             }
         }
         for machine in live {
@@ -347,6 +356,8 @@ fn group_without_spec() -> GroupSpec {
         count: 0,
         members: Vec::new(),
         max_unavailable: Amount::Count(0),
+        max_surge: Amount::Count(0),
+        health: None,
         drain_ms: DRAIN_MS,
         service_timeout_ms: SERVICE_TIMEOUT_MS,
         grace_ms: 0,

@@ -1,7 +1,7 @@
 //! Machines that start: how long they may need, and what they report in that time.
 
 use kit_graph::format_duration;
-use kit_model::{BootReport, BootStage, Condition, HostProblem, HostWork, Machine, Role};
+use kit_model::{BootReport, BootStage, Condition, HostProblem, HostWork, Machine, RevisionId, Role};
 
 use super::{MemberContext, Planner, StepResult};
 use crate::repair::is_from_recovery;
@@ -48,6 +48,33 @@ impl<'s> Planner<'s> {
                 format!("{state} after {limit}; to allow more time, set `start_timeout` in group {}", it.group.name)
             }
             None => format!("{state} after {limit} (`start_timeout`)"),
+        }
+    }
+
+    /// Waits until the group's `health` script has passed on a new machine of `revision`. Returns the failure once the time is over.
+    pub(super) fn health_failure(
+        &self,
+        it: &MemberContext<'s>,
+        machine: &Machine,
+        revision: &RevisionId,
+    ) -> StepResult<Option<String>> {
+        let input = self.input;
+        // Only a machine that was created with a script asks for it.
+        let created_with = input.specs.get(revision).and_then(|spec| spec.groups.get(&it.group.name));
+        // That needs a join ticket, which a recovery and the operator's process cannot give.
+        let has_ticket = !(is_from_recovery(machine) || (it.is_manager() && it.group.count == 1));
+        if it.group.health.is_none() || created_with.is_none_or(|group| group.health.is_none()) || !has_ticket {
+            return Ok(None);
+        }
+        let why = match input.reconcile_state.boot_report(&it.address) {
+            Some(BootReport::Health(generation, failure)) if *generation == machine.ownership.generation => {
+                failure.clone()
+            }
+            _ => Some("the script `health` has not reported a result".to_owned()),
+        };
+        match (why, input.healthy_left_ms(&it.address, it.group.service_timeout_ms)) {
+            (Some(why), left_ms @ 1..) => Err(Condition::HealthCheck { why, left_ms }),
+            (failure, _) => Ok(failure),
         }
     }
 

@@ -6,9 +6,12 @@
 use std::collections::BTreeMap;
 
 use kit_model::{
-    Address, Approval, Batch, ClusterState, Condition, Failures, Generation, MAX_STATE_BYTES, Operation, OperationKind,
-    Policy, RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, Spec, StoppedUpdate,
+    Address, Approval, Batch, ClusterState, Condition, Failures, Generation, Inventory, LastGood, MAX_STATE_BYTES,
+    Operation, OperationKind, Policy, RevisionId, Scaling, ServiceGuard, ServiceHarm, ServiceMember, Spec,
+    StoppedUpdate, WaveStage,
 };
+
+use super::groups::MAX_RANGES;
 
 /// Size up to which changes of workers may fill the cluster state. The rest holds the operations, failures and tickets of three managers.
 pub(super) const WORKER_LIMIT: usize = MAX_STATE_BYTES - (3 << 10);
@@ -26,6 +29,8 @@ const OPERATION_BYTES: usize = 420;
 const RESERVED_OPERATION_BYTES: usize = OPERATION_BYTES / 3;
 /// Maximum size of a new batch without its slots.
 const BATCH_BYTES: usize = 320;
+/// Number of batches that waves leave free for repairs.
+const RESERVED_BATCHES: usize = 8;
 /// Maximum size of one range of slots in a batch.
 const RANGE_BYTES: usize = 14;
 /// Maximum size of the record of one broken service.
@@ -57,14 +62,20 @@ pub(crate) struct StateUpdate<'a> {
     state: ClusterState,
     /// Name of the group of managers.
     managers: Option<&'a str>,
+    inventory: &'a Inventory,
     /// Size after all open operations have grown to their maximum. It is measured when the first one of this run starts.
     bytes: Option<usize>,
     now_wall_ms: u64,
 }
 
 impl<'a> StateUpdate<'a> {
-    pub(crate) fn new(state: &ClusterState, managers: Option<&'a str>, now_wall_ms: u64) -> Self {
-        Self { state: state.clone(), managers, bytes: None, now_wall_ms }
+    pub(crate) fn new(
+        state: &ClusterState,
+        managers: Option<&'a str>,
+        inventory: &'a Inventory,
+        now_wall_ms: u64,
+    ) -> Self {
+        Self { state: state.clone(), managers, inventory, bytes: None, now_wall_ms }
     }
 
     fn is_manager(&self, address: &Address) -> bool {
@@ -116,23 +127,34 @@ impl<'a> StateUpdate<'a> {
         reserved: usize,
         policy: &Policy,
     ) -> Result<(), Condition> {
-        let former = self.state.operations.get(address);
         let mut operation = Operation::new(kind, self.generation(), revision.clone(), self.now_wall_ms);
-        if let Some(former) = former {
-            operation.pending_termination.clone_from(&former.pending_termination);
-            operation.availability = former.availability;
-        } else if !self.is_manager(address) {
+        if !self.state.operations.contains_key(address) && !self.is_manager(address) {
             let open = self.state.operations.keys().filter(|other| !self.is_manager(other)).count();
             if open + reserved >= policy.max_open_operations {
                 return Err(Condition::TooManyOperations);
             }
             self.reserve(OPERATION_BYTES, reserved * RESERVED_OPERATION_BYTES)?;
-            self.leave_batch(address);
         }
+        if let Some(former) = self.own_operation(address) {
+            operation.pending_termination = former.pending_termination;
+            operation.availability = former.availability;
+        }
+        self.leave_batch(address);
         self.state.operations.insert(address.clone(), operation);
         // The new generation has a new join ticket.
         self.state.redeemed.remove(address);
         Ok(())
+    }
+
+    /// Returns the open operation of `address` with all that its batch has ordered.
+    fn own_operation(&self, address: &Address) -> Option<Operation> {
+        let mut operation = self.state.operation(address)?;
+        if self.state.wave_of(address).is_some() {
+            let live = self.inventory.machines_of(address).filter(|machine| !machine.state.is_terminal());
+            let pending = live.filter(|machine| self.state.is_pending_termination(&machine.id, &machine.ownership));
+            operation.pending_termination.extend(pending.map(|machine| machine.id.clone()));
+        }
+        Some(operation)
     }
 
     /// Cancels the operation of `address` if this run started it.
@@ -153,14 +175,37 @@ impl<'a> StateUpdate<'a> {
         Ok(())
     }
 
+    /// Checks that a wave of any size can start, and leaves space for repairs.
+    pub(crate) fn check_space_for_wave(&mut self, policy: &Policy) -> Result<(), Condition> {
+        if self.state.batches.len() + RESERVED_BATCHES >= policy.max_batches {
+            return Err(Condition::TooManyOperations);
+        }
+        self.reserve(0, BATCH_BYTES + MAX_RANGES * RANGE_BYTES + RESERVED_BATCHES * RESERVED_OPERATION_BYTES)
+    }
+
+    /// Moves the wave of `group` to a stage. A cancelled one stays cancelled.
+    pub(crate) fn set_stage(&mut self, group: &str, stage: WaveStage) {
+        let is_open = |batch: &&mut Batch| batch.stage.is_some_and(|stage| stage != WaveStage::Cancel);
+        for wave in self.state.batches.iter_mut().filter(is_open).filter(|wave| wave.group == group) {
+            wave.stage = Some(stage);
+            // Join tickets count from here, so that a long drain does not use them up.
+            wave.begun_wall_ms = self.now_wall_ms;
+        }
+    }
+
+    pub(crate) fn end_wave(&mut self, group: &str) {
+        self.state.batches.retain(|batch| batch.stage.is_none() || batch.group != group);
+    }
+
     /// Returns the operation of `address` to be changed. One in a batch is separated from it.
     ///
     /// # Errors
     /// When there is none, or no space for it.
     pub(crate) fn operation(&mut self, address: &Address) -> Result<&mut Operation, Condition> {
         if !self.state.operations.contains_key(address) {
-            let operation = self.state.operation(address).ok_or(Condition::TooManyOperations)?;
+            self.state.batch_of(address).ok_or(Condition::TooManyOperations)?;
             self.reserve(OPERATION_BYTES, 0)?;
+            let operation = self.own_operation(address).ok_or(Condition::TooManyOperations)?;
             self.leave_batch(address);
             self.state.operations.insert(address.clone(), operation);
         }
@@ -255,7 +300,11 @@ impl<'a> StateUpdate<'a> {
     }
 
     pub(crate) fn forget_guard(&mut self) {
-        self.state.guard = ServiceGuard::default();
+        self.state.guard = ServiceGuard { moving: self.state.guard.moving, ..ServiceGuard::default() };
+    }
+
+    pub(crate) const fn set_moving(&mut self, is_moving: bool) {
+        self.state.guard.moving = is_moving;
     }
 
     /// Stops all voluntary disruptions.
@@ -288,8 +337,8 @@ impl<'a> StateUpdate<'a> {
         self.state.approvals.remove(approval);
     }
 
-    pub(crate) fn set_last_good(&mut self, group: &str, revision: &RevisionId) {
-        self.state.last_good.insert(group.to_owned(), revision.clone());
+    pub(crate) fn set_last_good(&mut self, last_good: LastGood) {
+        self.state.last_good = last_good;
     }
 
     /// Sets the members of a stateful service.
@@ -307,10 +356,8 @@ impl<'a> StateUpdate<'a> {
         self.state.ended.clear();
     }
 
-    /// Removes the data of groups that `spec` does not have. The last good revision of a group stays while it `has_machines`, because
-    /// their removal follows its settings.
-    pub(crate) fn retain_groups(&mut self, spec: &Spec, has_machines: impl Fn(&str) -> bool) {
-        self.state.last_good.retain(|group, _| spec.groups.contains_key(group) || has_machines(group));
+    /// Removes the data of groups that `spec` does not have.
+    pub(crate) fn retain_groups(&mut self, spec: &Spec) {
         self.state.stopped_updates.retain(|group, _| spec.groups.contains_key(group));
         self.state.services.retain(|group, _| spec.groups.contains_key(group));
     }
@@ -325,17 +372,17 @@ mod tests {
     #[test]
     fn redeemed_ticket_ends_with_its_operation() {
         let (address, other): (Address, Address) = ("managers.m2".into(), "managers.m3".into());
-        let (revision, policy) = ("A".into(), Policy::default());
+        let (revision, policy, inventory) = ("A".into(), Policy::default(), Inventory::default());
         let mut state = ClusterState::first("u".into(), "A".into());
         for address in [&address, &other] {
             let redeemed =
                 Redemption { generation: Generation(1), role: NodeRole::Manager, nonce: Nonce::new([1; 16]).hash() };
             state.redeemed.insert(address.clone(), redeemed);
         }
-        let mut update = StateUpdate::new(&state, None, 0);
+        let mut update = StateUpdate::new(&state, None, &inventory, 0);
         update.end(&address);
         assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&other]);
-        let mut update = StateUpdate::new(&state, None, 0);
+        let mut update = StateUpdate::new(&state, None, &inventory, 0);
         update.start(&other, OperationKind::Repair, &revision, 0, &policy).unwrap();
         assert_eq!(update.finish(&state).unwrap().redeemed.keys().collect::<Vec<_>>(), [&address]);
     }

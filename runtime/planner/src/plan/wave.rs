@@ -10,8 +10,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kit_model::{
-    Action, Address, Availability, Condition, GroupSpec, MachineState, Node, NodeId, NodeState, Operation,
-    OperationKind, Role, ServiceGuard, ServiceHarm, ServiceShortage, Task, TaskState, Workload,
+    Address, Availability, Batch, Condition, Generation, GroupSpec, MachineState, Node, NodeId, NodeState, Operation,
+    OperationKind, Role, ServiceGuard, ServiceHarm, ServiceShortage, Task, TaskState, WaveStage, Workload,
 };
 
 use super::member::is_former;
@@ -37,9 +37,14 @@ impl<'s> PlanInput<'s> {
 
     /// True if the provider lists the machine of a node as stopped or gone. The Swarm needs half a minute to notice that.
     fn is_lost(&self, node: &Node) -> bool {
-        let Some(member) = node.address.as_ref().map(|address| self.observed.member(address)) else { return false };
+        let Some(address) = &node.address else { return false };
+        let (member, address_has_one_node) = (self.observed.member(address), address.slot().is_none());
         let may_run = |state| matches!(state, MachineState::Pending | MachineState::Running | MachineState::Unknown);
-        !member.machines.is_empty() && !member.machines.iter().any(|machine| may_run(machine.state))
+        // A slot may have another machine, for another node.
+        let own = || {
+            member.machines.iter().filter(|it| address_has_one_node || node.generation == Some(it.ownership.generation))
+        };
+        own().next().is_some() && !own().any(|machine| may_run(machine.state))
     }
 
     /// Checks that the Swarm knows the nodes of all tasks. After an election, it does not.
@@ -52,6 +57,17 @@ impl<'s> PlanInput<'s> {
         }
     }
 
+    /// Checks that no task without a place is about to get one on a node that has just come to fit it. It would pass for broken, and be excused.
+    fn check_placement_is_final(&self, node: &Node, services: &[ServiceHealth<'_>]) -> StepResult {
+        for health in services.iter().filter(|health| health.is_guarded() && health.tasks_on(&node.id) > 0) {
+            let placeable_ms = self.reconcile_state.placeable_for(&health.service.name, self.now);
+            if placeable_ms.is_some_and(|ms| self.timer(self.policy.stable_ms, ms) > 0) {
+                return Err(Condition::ServiceBudget { shortage: health.shortage(), budget: health.budget() });
+            }
+        }
+        Ok(())
+    }
+
     /// True if the running update has given a member or slot its new machine.
     fn is_updated(&self, address: &Address) -> bool {
         let former = self.state.last_good.get(address.group()).and_then(|revision| self.specs.get(revision));
@@ -61,41 +77,60 @@ impl<'s> PlanInput<'s> {
     }
 
     /// Returns the addresses of updated nodes by node ID.
-    fn updated_nodes(&self) -> BTreeMap<&'s NodeId, &'s Address> {
+    fn updated_nodes(&self) -> &BTreeMap<&'s NodeId, &'s Address> {
         let is_current = |node: &Node, address: &Address| {
             let member = self.observed.member(address);
-            member.live().any(|machine| member.node_of(machine).is_some_and(|own| own.id == node.id))
+            let mut updated = member.live().filter(|it| Some(&it.ownership.content) == self.spec.content_of(address));
+            updated.any(|machine| member.node_of(machine).is_some_and(|own| own.id == node.id))
         };
-        let nodes = self.swarm.nodes.iter().filter_map(|node| Some((node, node.address.as_ref()?)));
-        let updated = nodes.filter(|(node, address)| self.is_updated(address) && is_current(node, address));
-        updated.map(|(node, address)| (&node.id, address)).collect()
+        self.updated_nodes.get_or_init(|| {
+            let nodes = self.swarm.nodes.iter().filter_map(|node| Some((node, node.address.as_ref()?)));
+            let updated = nodes.filter(|(node, address)| self.is_updated(address) && is_current(node, address));
+            updated.map(|(node, address)| (&node.id, address)).collect()
+        })
     }
 
-    /// Returns a member or slot of an earlier plan's wave, which must end first.
+    /// Returns a member, slot or group of an earlier plan's wave, which must end first.
     ///
     /// A removal waits for no update, because a new machine may need the place of a removed one. The budgets still hold for it.
-    fn open_wave(&self, is_removal: bool) -> Option<&'s Address> {
+    fn open_wave(&self, is_removal: bool) -> Option<Address> {
         let is_open = |(address, operation): &(&Address, &Operation)| {
             let is_ready = self.observed.member(address).nodes.iter().any(|node| node.state == NodeState::Ready);
             let must_end = if self.spec.content_of(address).is_some() { !is_removal } else { is_ready };
             must_end && self.is_in_wave(address, operation)
         };
-        self.state.operations.iter().find(is_open).map(|(address, _)| address)
+        let of_slots = || self.slot_waves().find(|_| !is_removal).map(|wave| Address::from(wave.group.as_str()));
+        self.state.operations.iter().find(is_open).map(|(address, _)| address.clone()).or_else(of_slots)
     }
 
-    /// True if the node of an operation still accepts tasks on its former machine.
-    fn is_untouched(&self, address: &Address, operation: &Operation) -> bool {
-        let member = self.observed.member(address);
-        let accepts = |node: &Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
-        let mut former = member.live().filter(|machine| machine.ownership.generation < operation.generation);
-        former.any(|machine| member.node_of(machine).is_some_and(accepts))
+    /// Returns the waves of slots that may disrupt services.
+    fn slot_waves(&self) -> impl Iterator<Item = &'s Batch> {
+        let has_nodes = |wave: &Batch| self.spec.groups.get(&wave.group).is_none_or(|group| group.role == Role::Worker);
+        self.state.waves().filter(move |wave| wave.stage != Some(WaveStage::Cancel) && has_nodes(wave))
+    }
+
+    /// True if no open wave has drained a node or created a machine yet.
+    fn are_waves_untouched(&self) -> bool {
+        let is_untouched = |address: &Address, generation: Generation| {
+            let member = self.observed.member(address);
+            let accepts = |node: &Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
+            member.live().next().is_some()
+                && member
+                    .live()
+                    .all(|it| it.ownership.generation < generation && member.node_of(it).is_some_and(accepts))
+        };
+        let mut operations = self.state.operations.iter().filter(|(address, it)| self.is_in_wave(address, it));
+        operations.all(|(address, operation)| is_untouched(address, operation.generation))
+            && self.slot_waves().all(|wave| wave.addresses().all(|address| is_untouched(&address, wave.generation)))
     }
 
     fn is_in_wave(&self, address: &Address, operation: &Operation) -> bool {
         match self.spec.content_of(address).and(self.spec.group_of(address)) {
-            Some(group) => {
-                operation.kind == OperationKind::Update && matches!(group.role, Role::Manager | Role::Worker)
+            Some(group) if operation.kind == OperationKind::Update => {
+                matches!(group.role, Role::Manager | Role::Worker)
             }
+            // The second machine of a slot is removed.
+            Some(_) => operation.availability.is_some() && self.observed.member(address).live().nth(1).is_some(),
             None => operation.availability.is_some(),
         }
     }
@@ -124,13 +159,17 @@ impl<'s> Planner<'s> {
         }
     }
 
-    /// Adds the node of `it` to this plan's wave, before its update starts or its removal drains it.
+    /// [`Self::join_wave`] for the only node of `it`, if that is ready.
+    pub(super) fn join_wave_with_own_node(&mut self, it: &MemberContext<'s>) -> StepResult {
+        it.ready_node().map_or(Ok(()), |node| self.join_wave(it, node))
+    }
+
+    /// Adds a node of `it` to this plan's wave, before its update starts or its removal drains it.
     ///
     /// # Errors
     /// While another wave is open, a service would exceed its budget or end permanently, or an earlier wave has harmed a service.
-    pub(super) fn join_wave(&mut self, it: &MemberContext<'s>) -> StepResult {
+    pub(super) fn join_wave(&mut self, it: &MemberContext<'s>, node: &'s Node) -> StepResult {
         let input = self.input;
-        let Some(node) = it.ready_node() else { return Ok(()) };
         self.check_not_stopped()?;
         let services = input.services()?;
         if services.is_empty() {
@@ -139,8 +178,8 @@ impl<'s> Planner<'s> {
         let is_removal = input.spec.content_of(&it.address).is_none();
         // The update of a manager may wait for the member that needs this IP address.
         let is_in_the_way = it.observed.live().any(|machine| input.uses_ip_of_another(machine));
-        if let Some(address) = input.open_wave(is_removal || is_in_the_way).filter(|address| **address != it.address) {
-            return Err(Condition::AnotherDisrupted { address: address.clone() });
+        if let Some(address) = input.open_wave(is_removal || is_in_the_way).filter(|address| *address != it.address) {
+            return Err(Condition::AnotherDisrupted { address });
         }
         // The first node of a group with the new configuration goes alone.
         if let Some(address) = self.wave.first().and_then(|first| first.address.as_ref())
@@ -155,14 +194,16 @@ impl<'s> Planner<'s> {
     /// Checks the budgets again before the drain of an update that has waited, for example for a load balancer. If they no longer
     /// allow it, the operation ends, and starts again with a later wave.
     pub(super) fn confirm_wave(&mut self, it: &MemberContext<'s>, node: &'s Node) -> StepResult {
-        let Some(operation) = self.input.state.operations.get(&it.address) else { return Ok(()) };
-        let services = self.input.services()?;
-        if services.is_empty() {
+        let input = self.input;
+        let services = input.services()?;
+        if services.is_empty() || self.wave.iter().any(|admitted| admitted.id == node.id) {
             return Ok(());
         }
         let result = self.admit(it, node, services);
         // An earlier request to drain it may still arrive, and only the operation can take that back.
-        if result.is_err() && operation.availability.is_none() {
+        let operation = self.next_state.state().operations.get(&it.address);
+        if result.is_err() && operation.is_some_and(|it| it.availability.is_none() && it.kind == OperationKind::Update)
+        {
             self.end(&it.address);
         }
         result
@@ -171,6 +212,7 @@ impl<'s> Planner<'s> {
     fn admit(&mut self, it: &MemberContext<'s>, node: &'s Node, services: &'s [ServiceHealth<'s>]) -> StepResult {
         let input = self.input;
         input.check_nodes_known()?;
+        input.check_placement_is_final(node, services)?;
         // A task can also hang before it runs, for example in the pull of its image.
         let broken = |health: &ServiceHealth<'_>| {
             let starting_ms = input.reconcile_state.starting_for(&health.service.name, input.now);
@@ -179,17 +221,22 @@ impl<'s> Planner<'s> {
         };
         let mut guard = self.next_state.state().guard.clone();
         let earlier = || input.state.operations.iter().filter(|(address, it)| input.is_in_wave(address, it));
-        if self.wave.is_empty() && earlier().all(|(address, operation)| input.is_untouched(address, operation)) {
-            guard = ServiceGuard { may_end: guard.may_end, ..ServiceGuard::default() };
+        if self.wave.is_empty() && input.are_waves_untouched() {
+            guard = ServiceGuard { excused: BTreeMap::new(), ..guard };
             let updated = input.updated_nodes();
             for health in services.iter().filter(|health| health.is_guarded()) {
-                if broken(health) > 0 || failure_on_new_nodes(health, &updated).is_some() {
+                if broken(health) > 0 || failure_on_new_nodes(health, updated).is_some() {
                     guard.excuse(&health.service.name, broken(health));
                 }
             }
         }
         let is_drained = |node: &&Node| node.state == NodeState::Ready && node.availability == Availability::Drain;
-        let nodes = earlier().flat_map(|(address, _)| input.observed.member(address).nodes.iter().copied());
+        // The slots of one wave were admitted together, and do not wait for each other.
+        let other_waves = input.slot_waves().filter(|wave| input.state.wave_of(&it.address) != Some(wave));
+        let others = earlier().map(|(address, _)| address.clone()).chain(other_waves.flat_map(Batch::addresses));
+        // Both machines of a removed slot are terminated together.
+        let others = others.filter(|address| *address != it.address);
+        let nodes = others.flat_map(|address| input.observed.member(&address).nodes.iter().copied());
         let drained: Vec<&Node> = nodes.filter(is_drained).collect();
         let leaving: BTreeSet<&NodeId> = self.wave.iter().chain([&node]).map(|node| &node.id).collect();
         for health in services.iter().filter(|health| health.is_guarded()) {
@@ -218,8 +265,15 @@ impl<'s> Planner<'s> {
         Ok(())
     }
 
-    /// Checks that the tasks of a drained node run elsewhere, before its machine is terminated.
-    pub(super) fn check_tasks_moved(&mut self, address: &Address, node: &Node, group: &GroupSpec) -> StepResult {
+    /// Checks that the tasks of a drained node run elsewhere, before its machine is terminated. If the node `returns` on a new
+    /// machine, tasks without a place wait for that.
+    pub(super) fn check_tasks_moved(
+        &mut self,
+        address: &Address,
+        node: &Node,
+        group: &GroupSpec,
+        returns: bool,
+    ) -> StepResult {
         let input = self.input;
         let services = input.services()?;
         if services.is_empty() {
@@ -231,7 +285,6 @@ impl<'s> Planner<'s> {
         let is_down_until_return = |health: &ServiceHealth<'_>| {
             health.running == 0 && health.unplaced > guard.excused(&health.service.name).unwrap_or(0)
         };
-        let returns = input.spec.content_of(address).is_some();
         // Each second here would prolong that outage, and other services may fail until it ends.
         if returns && services.iter().filter(|health| health.is_guarded()).any(is_down_until_return) {
             return Ok(());
@@ -249,34 +302,42 @@ impl<'s> Planner<'s> {
 
     /// Checks that all tasks run again after an update, before its operation ends.
     pub(super) fn check_tasks_returned(&mut self, it: &MemberContext<'s>) -> StepResult {
-        let input = self.input;
         if !matches!(it.group.role, Role::Manager | Role::Worker) || self.check_not_stopped().is_err() {
             return Ok(());
         }
-        let services = input.services()?;
-        if services.is_empty() {
-            return Ok(());
-        }
-        input.check_nodes_known()?;
         if !self.is_last_of_wave(it) {
             // The last node of the wave waits for all. Tasks that are pinned to it cannot run before.
             return Ok(());
         }
-        let left_ms = input.healthy_left_ms(&it.address, it.group.service_timeout_ms);
-        match self.wait_for_services(&it.address, services, false, left_ms) {
+        match self.check_services_recovered(it) {
             Err(Condition::ServiceHarmed(_)) => Ok(()),
             result => result,
         }
     }
 
+    /// Checks that all services have the tasks that they had before the wave, within the time after the node of `it` became ready.
+    pub(super) fn check_services_recovered(&mut self, it: &MemberContext<'s>) -> StepResult {
+        let input = self.input;
+        let services = input.services()?;
+        if services.is_empty() {
+            return Ok(());
+        }
+        input.check_nodes_known()?;
+        let left_ms = input.healthy_left_ms(&it.address, it.group.service_timeout_ms);
+        self.wait_for_services(&it.address, services, false, left_ms)
+    }
+
     /// True if no other update of the wave is open after the steps of this plan so far.
     fn is_last_of_wave(&self, it: &MemberContext<'s>) -> bool {
-        let mut operations = self.next_state.state().operations.iter();
-        !operations.any(|(address, operation)| {
+        let state = self.next_state.state();
+        let is_other = |(address, operation): (&Address, &Operation)| {
             *address != it.address
                 && self.input.spec.content_of(address).is_some()
                 && self.input.is_in_wave(address, operation)
-        })
+        };
+        let own_wave = state.wave_of(&it.address);
+        !state.operations.iter().any(is_other)
+            && !state.waves().any(|wave| wave.stage == Some(WaveStage::Terminate) && Some(wave) != own_wave)
     }
 
     /// Waits for the first service that has fewer tasks than before the wave. When no time is left, stops the voluntary disruptions.
@@ -292,7 +353,7 @@ impl<'s> Planner<'s> {
         let guard = &self.next_state.state().guard;
         let harm = |health: &ServiceHealth<'_>| {
             let excused = guard.excused(&health.service.name);
-            let failure = failure_on_new_nodes(health, &updated).filter(|_| excused.is_none());
+            let failure = failure_on_new_nodes(health, updated).filter(|_| excused.is_none());
             let missing = health.missing().saturating_sub(if returns { health.unplaced } else { 0 });
             failure.or_else(|| (missing > excused.unwrap_or(0)).then(|| health.shortage()))
         };
@@ -301,9 +362,14 @@ impl<'s> Planner<'s> {
         if left_ms > 0 {
             return Err(Condition::WaitingForTasks { shortage, left_ms });
         }
+        Err(self.stop_disruptions(address, shortage))
+    }
+
+    /// Stops all voluntary disruptions, because the one of `address` has harmed a service.
+    pub(super) fn stop_disruptions(&mut self, address: &Address, shortage: ServiceShortage) -> Condition {
         let harm = ServiceHarm { address: address.clone(), shortage };
         self.next_state.stop_disruptions(harm.clone());
-        Err(Condition::ServiceHarmed(harm))
+        Condition::ServiceHarmed(harm)
     }
 
     /// Takes back the drain of a node whose machine still runs, after a service was harmed. Returns false if there is nothing to take back.
@@ -312,9 +378,10 @@ impl<'s> Planner<'s> {
         let operation = input.state.operations.get(&it.address).filter(|_| input.state.guard.stopped.is_some());
         let Some(operation) = operation.filter(|_| it.ready_node().is_some()) else { return Ok(false) };
         let is_removal = input.spec.content_of(&it.address).is_none();
+        let has_second_machine = it.ready_nodes().nth(1).is_some();
         let is_kept = it.observed.live().any(|machine| match is_removal {
             true => !operation.pending_termination.contains(&machine.id),
-            false => is_former(operation, machine),
+            false => is_former(operation, machine) || (has_second_machine && operation.pending_termination.is_empty()),
         });
         if !is_kept || !input.is_in_wave(&it.address, operation) {
             return Ok(false);
@@ -327,17 +394,6 @@ impl<'s> Planner<'s> {
         Ok(true)
     }
 
-    /// Restores the availability of a ready node that its operation has drained. Returns false if there is nothing to restore.
-    pub(super) fn undo_drain(&mut self, it: &MemberContext<'s>, why: &str) -> StepResult<bool> {
-        let former = self.input.state.operations.get(&it.address).and_then(|operation| operation.availability);
-        let drained = it.ready_node().filter(|node| node.availability == Availability::Drain);
-        let Some((availability, node)) = former.filter(|former| *former != Availability::Drain).zip(drained) else {
-            return Ok(false);
-        };
-        let action = Action::SetAvailability { node: node.id.clone(), version: node.version, availability };
-        self.add_step(&it.address, action, why).map(|()| true)
-    }
-
     /// Reports a stop once, for the whole cluster. Forgets the last wave and its approval when nothing is left to do.
     pub(super) fn finish_waves(&mut self) {
         self.blocked.retain(|blocked| !matches!(blocked.reason, Condition::ServiceHarmed(_)));
@@ -345,7 +401,8 @@ impl<'s> Planner<'s> {
             return self.wait(None, condition);
         }
         let is_idle = self.steps.is_empty() && self.blocked.is_empty() && self.input.state.operations.is_empty();
-        if is_idle && self.next_state.state().operations.is_empty() && self.input.inventory.complete {
+        let has_waves = self.input.state.waves().chain(self.next_state.state().waves()).next().is_some();
+        if is_idle && !has_waves && self.next_state.state().operations.is_empty() && self.input.inventory.complete {
             self.next_state.forget_guard();
         }
     }

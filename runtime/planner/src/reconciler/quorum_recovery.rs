@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use kit_model::{
     Action, Address, Approval, Authority, BlockedCondition, ClusterState, Condition, Effect, Epoch, Inventory,
-    Leadership, Level, Machine, MachineState, Now, Observation, OperationKind, Policy, Role, Spec, Step, SwarmView,
-    Token, short_duration,
+    Leadership, Level, Machine, MachineState, Now, Observation, Operation, OperationKind, Policy, Role, Spec, Step,
+    SwarmView, Token, Volume, short_duration,
 };
 
 use super::{ControllerRole, Reconciler, report};
@@ -43,6 +43,10 @@ pub(super) struct QuorumLoss {
     listed_ms: Option<u64>,
     /// First complete listing with too few running managers.
     short_ms: Option<u64>,
+    /// First complete listing in which so many managers are terminated that no leader can exist.
+    terminated_ms: Option<u64>,
+    /// True if there was such a listing, so that a recovery may have started early.
+    may_be_early: bool,
     /// True if managers that join or leave would have been enough for a majority in the last such listing.
     was_uncertain: bool,
     /// Managers without any listed machine, and the first listing without one.
@@ -61,9 +65,13 @@ impl QuorumLoss {
         *self = Self { first_led_ms: self.first_led_ms.or(Some(now.boot_ms)), ..Self::default() };
     }
 
+    fn forget_shortage(&mut self) {
+        (self.short_ms, self.terminated_ms) = (None, None);
+    }
+
     /// Records that another controller leads.
     fn note_leader(&mut self, policy: &Policy, now: Now) {
-        self.short_ms = None;
+        self.forget_shortage();
         self.leaderless_ms = None;
         self.electing_ms = None;
         let since = *self.followed_ms.get_or_insert(now.boot_ms);
@@ -76,7 +84,8 @@ impl QuorumLoss {
     /// Returns the time until which a recovery of another controller may still send requests. Each recovery ends with the first leader,
     /// and the next one starts after a minute without one. A new controller does not know about earlier ones, unless it `was_last_holder`.
     pub(super) fn other_recovery_deadline_ms(&self, was_last_holder: bool, policy: &Policy, now: Now) -> u64 {
-        let may_run_now = self.no_leader_ms.is_some_and(|since| now.since(since) >= policy.recovery_after_ms);
+        let may_run_now =
+            self.may_be_early || self.no_leader_ms.is_some_and(|since| now.since(since) >= policy.recovery_after_ms);
         let led_ms = if may_run_now { None } else { self.first_led_ms };
         if was_last_holder && !may_run_now {
             0
@@ -183,15 +192,15 @@ impl Reconciler {
         let turn = [true, false]
             .into_iter()
             .find_map(|leavers_vote| self.recovery_turn(&state, &spec, &inventory, leavers_vote));
-        let Some(Shortage { mut turn, is_uncertain, obstacle }) = turn.filter(|_| !has_left) else {
-            self.quorum_loss.short_ms = None;
+        let Some(Shortage { mut turn, is_uncertain, obstacle, proof }) = turn.filter(|_| !has_left) else {
+            self.quorum_loss.forget_shortage();
             if state.paused.is_none() {
                 self.start_engine(now, out);
             }
             return Err(no_quorum());
         };
         if state.paused.is_some() {
-            self.quorum_loss.short_ms = None;
+            self.quorum_loss.forget_shortage();
             let why = "the cluster is paused".to_owned();
             return Err(if is_uncertain { no_quorum() } else { Condition::NeedsRecovery { why } });
         }
@@ -200,7 +209,7 @@ impl Reconciler {
             self.start_engine(now, out);
         }
         if let Some(why) = obstacle {
-            self.quorum_loss.short_ms = None;
+            self.quorum_loss.forget_shortage();
             // A manager that has just joined may still complete a majority, and a host that does not answer may never have joined.
             let last_good = spec.leader.as_ref().and_then(|group| self.specs.get(state.last_good.get(group)?));
             let is_new = |address: &Address| last_good.is_none_or(|good| !good.members.contains_key(address));
@@ -218,7 +227,7 @@ impl Reconciler {
             && self.role != ControllerRole::Recovering
         {
             // The Swarm may have had a quorum until now.
-            self.quorum_loss.short_ms = None;
+            self.quorum_loss.forget_shortage();
         }
         if is_outdated(managers, &inventory, state.epoch) {
             // Controllers with a later cluster state go first.
@@ -228,6 +237,21 @@ impl Reconciler {
         let short_ms = *self.quorum_loss.short_ms.get_or_insert(evidence_ms(&inventory, now));
         let proven_ms =
             short_ms.max(self.quorum_loss.no_leader_ms.unwrap_or(0)).saturating_add(self.policy.recovery_after_ms);
+        // A recovery that has begun replaces the terminated machines, and with them the proof.
+        if self.role != ControllerRole::Recovering {
+            let loss = &mut self.quorum_loss;
+            // The proof holds for as long as the shortage, also after the provider has forgotten the terminated machines.
+            let has_proof = proof != Proof::Absence || loss.terminated_ms.is_some();
+            let is_proven = has_proof && !is_uncertain && spec.revision == state.revision;
+            loss.terminated_ms = is_proven.then(|| loss.terminated_ms.unwrap_or(inventory.at.boot_ms));
+            loss.may_be_early |= is_proven;
+        }
+        let lease_ms = if proof == Proof::OnlySurvivor { 0 } else { self.policy.takeover_ms };
+        let proven_ms = match self.quorum_loss.terminated_ms {
+            Some(_) if self.role == ControllerRole::Recovering && turn == 0 => 0,
+            Some(terminated_ms) => proven_ms.min(terminated_ms.saturating_add(lease_ms)),
+            None => proven_ms,
+        };
         let turn_ms = proven_ms.saturating_add(self.policy.recovery_stagger_ms.saturating_mul(turn as u64));
         if inventory.at.boot_ms < turn_ms {
             check_any_ip_is_free(&spec, managers, &inventory)?;
@@ -406,8 +430,38 @@ impl Reconciler {
             format!("{me} reaches the hosts of {answering} of {} managers, and the Swarm needs {needed}", voters.len())
         });
         let turn = running.iter().position(|address| **address == me)?;
-        Some(Shortage { turn, is_uncertain: running.len() + others >= needed, obstacle })
+        // A host reports its own state, which proves nothing.
+        let terminated =
+            voters.iter().filter(|it| !inventory.self_reported && is_terminated(state, &observed, it)).count();
+        let is_other = |it: &&Machine| it.ownership.address.group() == group.name && it.ownership.address != *me;
+        let proof = match () {
+            // A member whose volume is lost or not tagged yet may vote, too.
+            () if group.members.len() - terminated > group.members.len() / 2 => Proof::Absence,
+            () if inventory.machines.iter().filter(is_other).all(|it| it.state.is_terminal()) => Proof::OnlySurvivor,
+            () => Proof::Termination,
+        };
+        Some(Shortage { turn, is_uncertain: running.len() + others >= needed, obstacle, proof })
     }
+}
+
+/// True if the provider lists the machine of a manager as terminated, and nothing points to a new one that it does not list yet.
+fn is_terminated(state: &ClusterState, observed: &ObservedState<'_>, address: &Address) -> bool {
+    let member = observed.member(address);
+    let Some(dead) = member.dead().filter(|_| member.live().next().is_none()) else { return false };
+    let is_requested = |it: &Operation| it.request_hash.is_some() && it.generation > dead.ownership.generation;
+    !state.operations.get(address).is_some_and(is_requested)
+        && member.volume().and_then(Volume::holder).is_none_or(|holder| member.machine(&holder.machine).is_some())
+}
+
+/// Evidence that the Swarm has no leader.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Proof {
+    /// Too few managers run. They may only be starting, or missing in a listing, so a second listing must confirm it.
+    Absence,
+    /// So many managers are terminated that the others are no majority. Only the lease of one of those may still be open.
+    Termination,
+    /// The same, and no other manager has a machine that could use a lease.
+    OnlySurvivor,
 }
 
 /// Too few running voters, as one controller sees them.
@@ -418,6 +472,7 @@ struct Shortage {
     is_uncertain: bool,
     /// Why no recovery by a controller can reach a majority.
     obstacle: Option<String>,
+    proof: Proof,
 }
 
 /// Checks that a recovery will have a step: not every manager that must return has lost its IP address to an unmanaged resource.

@@ -1,7 +1,7 @@
 //! A cluster to plan for, described in lines of text.
 #![allow(unreachable_pub, dead_code, reason = "each test uses a part of it")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
@@ -12,10 +12,10 @@ use kit_model::{
     ClusterState, ClusterUid, ContentHash, ControllerIdentity, DrainHazard, Epoch, Failures, Generation, GroupSpec,
     HostProblem, HostWork, Inventory, LeaseHolder, LeaseState, LoadBalancer, MEMBER_LABEL, Machine, MachineId,
     MachineState, ManagerStatus, MemberSpec, NewNodeReason, Node, NodeId, NodeRole, NodeState, Now, Operation,
-    OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, ServiceHarm, ServiceMember,
-    ServiceMode, ServiceReport, ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage, SnapshotPolicy, Spec,
-    StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Token, UnmanagedResource, Volume, VolumeId, VolumeState,
-    Workload,
+    OperationKind, OwnershipTags, Plan, Policy, Reachability, RevisionId, Role, START_FIRST, ServiceChange,
+    ServiceHarm, ServiceMember, ServiceMode, ServiceReport, ServiceScripts, ServiceShortage, ServiceSpec, ServiceStage,
+    SnapshotPolicy, Spec, StoppedUpdate, SwarmService, SwarmView, Task, TaskState, Token, UnmanagedResource, Volume,
+    VolumeId, VolumeState, WaveStage, Workload,
 };
 use kit_planner::{ReconcileState, Specs, machine_request, plan};
 
@@ -73,6 +73,8 @@ pub fn spec(revision: &str, managers: u32, workers: u32, image: &str) -> Spec {
         count,
         members,
         max_unavailable: Amount::Percent(25),
+        max_surge: Amount::Count(0),
+        health: None,
         drain_ms: 300_000,
         service_timeout_ms: 300_000,
         grace_ms: if role == Role::Manager { 60_000 } else { 300_000 },
@@ -196,10 +198,8 @@ impl TestCluster {
         let first = Arc::new(spec("A", 3, 0, "old"));
         let mut state = ClusterState::first(ClusterUid::from(UID), RevisionId::from("A"));
         state.epoch = Epoch(4);
-        state.last_good = BTreeMap::from([
-            ("managers".to_owned(), RevisionId::from("A")),
-            ("workers".to_owned(), RevisionId::from("A")),
-        ]);
+        state.last_good =
+            ["managers", "workers"].map(|group| (group.to_owned(), Some("A".into()))).into_iter().collect();
         Self {
             specs: BTreeMap::from([("A".to_owned(), first)]),
             inventory: Inventory { complete: true, strong: true, ..Inventory::default() },
@@ -258,6 +258,11 @@ impl TestCluster {
         found.unwrap_or_else(|| panic!("no node of {address}"))
     }
 
+    fn set_last_good(&mut self, group: &str, revision: &str) {
+        let known = group_names(self).map(|name| (name.clone(), self.state.last_good.get(&name).cloned()));
+        self.state.last_good = known.chain([(group.to_owned(), Some(revision.into()))]).collect();
+    }
+
     /// Hash of the first request of a batch.
     fn batch_request(&self, words: &[&str]) -> ContentHash {
         let after = |name: &str| words.iter().position(|word| *word == name).and_then(|at| words.get(at + 1)).copied();
@@ -292,6 +297,9 @@ impl TestCluster {
                 "requires" => service.required_keys.push(value.to_owned()),
                 "per-node" => service.max_per_node = value.parse().ok(),
                 "budget" => service.budget_label = Some(value.to_owned()),
+                "start-first" => service.order_label = Some(START_FIRST.to_owned()),
+                "leaving" => drop(service.leaving.get_or_insert_default().insert(node())),
+                "updating" => service.is_updating = true,
                 "max-attempts" => service.hazard = Some(DrainHazard::RestartLimit),
                 other => panic!("unknown word \"{other}\" of a service"),
             }
@@ -328,7 +336,7 @@ impl TestCluster {
                 }
                 if has("database") {
                     add_database(&mut made);
-                    self.state.last_good.insert("db".to_owned(), "A".into());
+                    self.set_last_good("db", "A");
                 }
                 if has("data-volume") {
                     set_field(&mut made, "db", "data_volume", r#"{"snapshots": {"every": "24h", "keep": 7}}"#);
@@ -343,6 +351,14 @@ impl TestCluster {
                 }
                 if has("all-at-once") {
                     made.groups.get_mut("workers").expect("the workers").max_unavailable = Amount::Percent(100);
+                }
+                if let Some(count) = after("surge") {
+                    let workers = made.groups.get_mut("workers").expect("the workers");
+                    workers.max_surge = Amount::Count(count.parse().expect("a number of machines"));
+                }
+                if has("health") {
+                    let script = kit_graph::Script { text: "true".to_owned(), variables: Properties::new() };
+                    made.groups.get_mut("workers").expect("the workers").health = Some(Arc::new(script));
                 }
                 if has("same-managers") {
                     let former = &self.specs["A"];
@@ -390,6 +406,11 @@ impl TestCluster {
                 let stage = if has("setup") { BootStage::Setup } else { BootStage::Failed(words[2..].join(" ")) };
                 let generation = self.machine(&address(1)).ownership.generation;
                 self.findings.push((address(1), BootReport::Stage(generation, stage)));
+            }
+            "health" => {
+                let generation = Generation(after("gen").map_or(4, |text| text.parse().expect("a generation")));
+                let failure = has("fails").then(|| "exit status 1".to_owned());
+                self.findings.push((address(1), BootReport::Health(generation, failure)));
             }
             "start-timeout" => {
                 let spec = Arc::make_mut(self.specs.get_mut("A").expect("the revision"));
@@ -489,9 +510,7 @@ impl TestCluster {
                     self.state.epoch = Epoch(epoch.parse().unwrap_or(0));
                 }
             }
-            "good" => {
-                self.state.last_good.insert(words[1].to_owned(), RevisionId::from(words[2]));
-            }
+            "good" => self.set_last_good(words[1], words[2]),
             "operation" => {
                 let at = address(1);
                 let operation = Operation {
@@ -508,10 +527,13 @@ impl TestCluster {
                 self.state.operations.insert(at, operation);
                 self.state.format = self.state.needed_format();
             }
-            "batch" => {
+            "batch" | "wave" => {
+                let stage =
+                    after("at").map(|stage| serde_json::from_value::<WaveStage>(stage.into()).expect("a stage"));
                 let (first, last) = words[2].split_once('-').unwrap_or((words[2], words[2]));
                 self.state.batches.push(Batch {
-                    kind: OperationKind::Create,
+                    kind: if stage.is_some() { OperationKind::Update } else { OperationKind::Create },
+                    stage,
                     group: words[1].to_owned(),
                     slots: vec![(first.parse().unwrap_or(1), last.parse().unwrap_or(1))],
                     generation: Generation(after("gen").and_then(|text| text.parse().ok()).unwrap_or(4)),
@@ -520,6 +542,7 @@ impl TestCluster {
                     request_slot: 1,
                     begun_wall_ms: 0,
                 });
+                self.state.format = self.state.needed_format();
             }
             "failures" => {
                 let count = words[2].parse().unwrap_or(1);
@@ -633,6 +656,10 @@ impl TestCluster {
             "swarm-service" => self.add_swarm_service(&words[1..]),
             "tasks-unreadable" => self.swarm.workload = Workload::Unreadable("timeout".to_owned()),
             "excused" => self.state.guard.excuse(words[1], words[2].parse().expect("a number of tasks")),
+            "moving" => {
+                self.state.guard.moving = true;
+                self.state.format = self.state.needed_format();
+            }
             "may-end" => self.state.guard.may_end = true,
             "harmed" => {
                 let shortage = ServiceShortage { service: "web".to_owned(), running: 1, wanted: 2, why: None };
@@ -699,6 +726,12 @@ impl TestCluster {
         let specs: Specs = self.specs.values().cloned().collect();
         plan(&specs, &inventory, &self.swarm, &self.state, &reconcile_state, &self.policy, &self.me, now)
     }
+}
+
+/// Returns the names of the groups of all revisions, and those that only the cluster state may have.
+fn group_names(cluster: &TestCluster) -> impl Iterator<Item = String> + use<> {
+    let in_revisions = cluster.specs.values().flat_map(|spec| spec.groups.keys().cloned());
+    in_revisions.chain(["db", "store"].map(str::to_owned)).collect::<BTreeSet<_>>().into_iter()
 }
 
 fn at(seconds: u64) -> Now {
@@ -771,6 +804,7 @@ fn change_node(node: &mut Node, word: &str) {
         "demoting" => node.role = NodeRole::Worker,
         "unrecorded" => drop(Arc::make_mut(&mut node.labels).remove(MEMBER_LABEL)),
         "drained" => node.availability = Availability::Drain,
+        "paused" => node.availability = Availability::Pause,
         "labelled" => {
             let labels = [("kit.labels", "disk"), ("disk", "ssd"), ("by-hand", "yes")];
             Arc::make_mut(&mut node.labels).extend(labels.map(|(name, value)| (name.to_owned(), value.to_owned())));
@@ -789,7 +823,7 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
         None => {
             let _ = writeln!(text, "  unchanged");
         }
-        Some(cluster_state) => changes(&mut text, &cluster.state, cluster_state),
+        Some(cluster_state) => changes(&mut text, cluster, cluster_state),
     }
     let _ = writeln!(text, "steps:");
     for step in &plan.steps {
@@ -812,7 +846,8 @@ pub fn render(cluster: &TestCluster, plan: &Plan) -> String {
     text
 }
 
-fn changes(text: &mut String, before: &ClusterState, after: &ClusterState) {
+fn changes(text: &mut String, cluster: &TestCluster, after: &ClusterState) {
+    let before = &cluster.state;
     for (address, operation) in &after.operations {
         if before.operations.get(address) == Some(operation) {
             continue;
@@ -838,9 +873,11 @@ fn changes(text: &mut String, before: &ClusterState, after: &ClusterState) {
     }
     for batch in after.batches.iter().filter(|batch| !before.batches.contains(batch)) {
         let slots = &batch.slots;
-        let _ = writeln!(text, "  {} {slots:?}: batch {:?} generation {}", batch.group, batch.kind, batch.generation);
+        let what = batch.stage.map_or_else(|| format!("batch {:?}", batch.kind), |stage| format!("wave at {stage:?},"));
+        let _ = writeln!(text, "  {} {slots:?}: {what} generation {}", batch.group, batch.generation);
     }
-    for batch in before.batches.iter().filter(|batch| !after.batches.contains(batch)) {
+    let goes_on = |batch: &Batch| batch.stage.is_some() && after.waves().any(|wave| wave.slots == batch.slots);
+    for batch in before.batches.iter().filter(|batch| !after.batches.contains(batch) && !goes_on(batch)) {
         let _ = writeln!(text, "  {} {:?}: batch changed or ended", batch.group, batch.slots);
     }
     for (group, members) in
@@ -870,13 +907,16 @@ fn changes(text: &mut String, before: &ClusterState, after: &ClusterState) {
             let _ = writeln!(text, "  {group}: update to {} stopped by {}", stopped.revision, stopped.because);
         }
     }
-    for (group, revision) in &after.last_good {
-        if before.last_good.get(group) != Some(revision) {
+    for group in group_names(cluster) {
+        if let Some(revision) = after.last_good.get(&group).filter(|good| before.last_good.get(&group) != Some(good)) {
             let _ = writeln!(text, "  {group}: {revision} is good");
         }
     }
     if before.guard.excused != after.guard.excused {
         let _ = writeln!(text, "  excused services: {}", after.guard.excused.len());
+    }
+    if before.guard.moving != after.guard.moving {
+        let _ = writeln!(text, "  a service may be moving: {}", after.guard.moving);
     }
     if let Some(harm) = after.guard.stopped.as_ref().filter(|_| before.guard.stopped.is_none()) {
         let _ = writeln!(text, "  disruptions stopped by {}", harm.address);
@@ -918,6 +958,8 @@ fn action(action: &Action) -> String {
         Action::SetAvailability { node, availability, .. } => format!("{verb} {node} to {availability:?}"),
         Action::SetRole { node, role, .. } => format!("{verb} {node} to {role:?}"),
         Action::SetLabels { node, .. } | Action::RemoveNode { node } => format!("{verb} {node}"),
+        Action::ChangeService { change: ServiceChange::LeaveNode(node), .. } => format!("{verb} from {node}"),
+        Action::ChangeService { .. } => verb.to_owned(),
     }
 }
 

@@ -288,7 +288,8 @@ impl AwsProvider {
             Action::SetAvailability { .. }
             | Action::SetRole { .. }
             | Action::SetLabels { .. }
-            | Action::RemoveNode { .. } => {
+            | Action::RemoveNode { .. }
+            | Action::ChangeService { .. } => {
                 let why =
                     format!("\"{}\" is a request for the Swarm, not for the provider", provider_call.action.verb());
                 Err(refused(ErrorClass::Fatal, "NotTheProviders", why))

@@ -190,6 +190,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: None,
         };
         let script = UserData { boot: &boot, program: None, managers: &[], setup: None, revision: Some(&revision) }

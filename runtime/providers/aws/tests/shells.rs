@@ -41,6 +41,7 @@ fn document() -> BootDocument {
         disk: None,
         data_disk: None,
         spot: false,
+        health: false,
         join: None,
     }
 }

@@ -157,7 +157,7 @@ impl Engine {
         call: &mut GuardedCall<'_>,
     ) -> Result<Start, Outcome> {
         let Creation { uid, request, .. } = creation;
-        let name = names::machine(uid, &request.address);
+        let name = names::new_machine(uid, &request.address, request.generation);
         let booting = self.booting(fields.image).await.map_err(EngineError::into_outcome)?;
         let booting = booting.ok_or_else(|| no_such_image(fields.image))?;
         let mut body = body(creation, fields, network, volume, ip);

@@ -13,9 +13,17 @@ pub(crate) fn cluster_claim(cluster: &str) -> String {
     format!("kit-anchor-{}", plain(cluster))
 }
 
-/// Returns the name of the container of `address`.
+/// Returns the name of the container of a member.
 pub(crate) fn machine(uid: &ClusterUid, address: &Address) -> String {
     resource_name(uid, address)
+}
+
+/// Returns the name of a new container. A slot has no lock, so that its successor can run next to the former machine.
+pub(crate) fn new_machine(uid: &ClusterUid, address: &Address, generation: Generation) -> String {
+    match address.slot() {
+        Some(_) => format!("{}-g{generation}", resource_name(uid, address)),
+        None => machine(uid, address),
+    }
 }
 
 /// Returns the name of the network `address`.

@@ -123,7 +123,11 @@ impl DockerProvider {
         let Some(ClusterClaim { uid }) = cluster_claim else {
             return Ok(MachineStatus::Down(format!("cluster {cluster} does not exist")));
         };
-        let name = names::machine(&uid, member);
+        let name = match member.slot() {
+            Some(_) => self.newest_container(&uid, member).await?,
+            None => None,
+        };
+        let name = name.unwrap_or_else(|| names::machine(&uid, member));
         let there = self.engine.container(&name).await?;
         let ours = |there: &ContainerInspectResponse| labels::ownership(&labels_of(there), &uid).is_some();
         let Some(there) = there.filter(ours) else {
@@ -141,6 +145,15 @@ impl DockerProvider {
             Some(other) => MachineStatus::Down(format!("container {machine} is {other}")),
             None => MachineStatus::Down(format!("the state of container {machine} is unknown")),
         })
+    }
+
+    /// Returns the ID of the newest container of a slot.
+    async fn newest_container(&self, uid: &ClusterUid, slot: &Address) -> Result<Option<String>, EngineError> {
+        let containers = self.engine.containers().await?.into_iter().filter_map(|container| {
+            let ownership = labels::ownership(container.labels.as_ref()?, uid).filter(|it| it.address == *slot)?;
+            Some((ownership.generation, container.id?))
+        });
+        Ok(containers.max().map(|(_, id)| id))
     }
 
     /// Returns the state of the machine of `member`, with its boot document.
@@ -218,7 +231,8 @@ impl DockerProvider {
             Action::SetAvailability { .. }
             | Action::SetRole { .. }
             | Action::SetLabels { .. }
-            | Action::RemoveNode { .. } => {
+            | Action::RemoveNode { .. }
+            | Action::ChangeService { .. } => {
                 let why = format!("\"{}\" is a request for the Swarm, not for the provider", action.verb());
                 Err(refused(ErrorClass::Fatal, "NotTheProviders", why))
             }

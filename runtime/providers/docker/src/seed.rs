@@ -144,6 +144,7 @@ mod tests {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: None,
         };
         let directory = tempfile::tempdir().unwrap();

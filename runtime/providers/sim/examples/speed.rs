@@ -34,6 +34,7 @@ fn many_workers(workers: u32) -> String {
     let mut next = cluster_state.value;
     next.batches.push(Batch {
         kind: OperationKind::Create,
+        stage: None,
         group: "workers".to_owned(),
         slots: vec![(1, workers)],
         generation: Generation(9),

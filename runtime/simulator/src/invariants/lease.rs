@@ -6,7 +6,7 @@ use kit_model::{
 
 use super::CheckInput;
 use super::ownership::reported;
-use crate::history::{Actor, Event, Purpose, SentCall, Span};
+use crate::history::{Actor, Event, Purpose, SentCall, Span, Write};
 
 /// Tolerance for clocks with different speeds during one lease.
 const CLOCK_TOLERANCE_MS: u64 = 400;
@@ -97,10 +97,26 @@ fn in_recovery(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
     // Nothing tells a host that is off from one that is cut off.
     let history = input.history;
     let since_ms = check_span(input, if history.has_hosts { history.no_answers } else { history.no_quorum })?;
+    if history.majority_terminated_ms.is_some_and(|terminated_ms| terminated_ms >= since_ms) {
+        return check_no_lease(input, sent);
+    }
     let needed_ms = input.history.policy.recovery_after_ms;
     if input.at_ms + CLOCK_TOLERANCE_MS * 5 < since_ms + needed_ms {
         let lost_ms = input.at_ms - since_ms;
         return Err(format!("{lost_ms} ms after the loss of the quorum; {needed_ms} ms are required"));
+    }
+    Ok(())
+}
+
+/// Checks that no other controller that still runs may send requests under its lease.
+fn check_no_lease(input: &CheckInput<'_>, sent: &SentCall) -> Result<(), String> {
+    let history = input.history;
+    let Some(state) = history.state.as_ref().filter(|state| state.lease == LeaseState::Open) else { return Ok(()) };
+    let Some(holder) = state.holder.as_ref().map(|holder| &holder.member) else { return Ok(()) };
+    let is_sender = matches!(&sent.by, Actor::Controller { member, .. } if member == holder);
+    let is_open = |write: &Write| sent.at_ms < write.started_ms + history.policy.lease_ms;
+    if !is_sender && input.cloud.machine_runs(holder) && history.write(holder, state.epoch).is_some_and(is_open) {
+        return Err(format!("while the lease of {holder} is open"));
     }
     Ok(())
 }
@@ -166,9 +182,7 @@ fn is_recorded(input: &CheckInput<'_>, sent: &SentCall, state: &ClusterState) ->
         Action::CreateVolume { .. } | Action::RetireVolume { .. } | Action::ForceDetach { .. } if intent.is_none() => {
             Err("has no operation for it".to_owned())
         }
-        Action::TerminateMachine { machine }
-            if operation.is_none_or(|operation| !operation.pending_termination.contains(machine)) =>
-        {
+        Action::TerminateMachine { machine } if !input.is_pending_termination(state, address, machine) => {
             Err(format!("does not have {machine} as pending termination"))
         }
         Action::RebootMachine { .. } if operation.is_none_or(|operation| !operation.rebooted) => {
@@ -233,7 +247,7 @@ pub(super) fn i13(input: &CheckInput<'_>) -> Result<(), String> {
     let Some(state) = state else { return Ok(()) };
     let (address, revision) = (&request.address, &request.boot.revision);
     let is_named = *revision == state.revision
-        || state.last_good.values().any(|good| good == revision)
+        || state.last_good.revisions().any(|good| good == revision)
         || state.intent(address).is_some_and(|intent| intent.revision == revision)
         // A recovery knows only the cluster state before the loss of the quorum.
         || (sent.call.authority == Authority::Recovery && state.history.contains(revision));

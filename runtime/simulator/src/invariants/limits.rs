@@ -3,9 +3,10 @@
 use std::collections::BTreeSet;
 
 use kit_model::{
-    Action, Address, Approval, Authority, Availability, ClusterState, GroupSpec, MachineId, MachineRequest,
-    MachineState, Node, NodeState, OperationKind, Role,
+    Action, Address, Approval, Authority, Availability, Batch, ClusterState, GroupSpec, MachineId, MachineRequest,
+    MachineState, Node, NodeState, OperationKind, Role, WaveStage,
 };
+use kit_sim::SimMachine;
 
 use super::CheckInput;
 use super::observations::view_of;
@@ -28,7 +29,11 @@ pub(super) fn i15(input: &CheckInput<'_>) -> Result<(), String> {
             Action::TerminateMachine { machine } => check_drained(input, sent, machine),
             _ => Ok(()),
         },
-        Event::Committed { old, new } => check_budget(input, old, new).and_then(|()| check_successors(input, old, new)),
+        Event::Committed { old, new } => {
+            check_budget(input, old, new)?;
+            check_surge(input, old, new)?;
+            check_successors(input, old, new)
+        }
         _ => Ok(()),
     }
 }
@@ -39,18 +44,20 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(),
     let revisions = state.revisions().filter(|it| **it == state.revision || !state.history.contains(it));
     let groups = revisions.filter_map(|revision| input.history.specs.get(revision)?.groups.get(address.group()));
     let wanted = groups.map(|group| group.count).max().unwrap_or(0);
-    // Counting the group for each new machine would be quadratic.
-    if input.cloud.live_machine_count() < wanted {
+    let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
+    let counts = |machine: &&SimMachine| machine.ownership.token != *token && !is_gone(machine.state);
+    // `check_surge` has limited the successors. Counting the group for each new machine would be quadratic.
+    let is_successor = state.wave_of(address).is_some() && input.cloud.machines_at(address).next().is_some();
+    if is_successor || input.cloud.live_machine_count() < wanted {
         return Ok(());
     }
-    let is_gone = |state| matches!(state, MachineState::Terminated | MachineState::ShuttingDown);
     let machines = input.cloud.machines().filter(|machine| machine.ownership.address.group() == address.group());
     // Removed machines stay as long as services need them.
-    let counts = |address: &Address| {
+    let is_counted = |address: &&Address| {
         input.history.tasks.is_none() || input.planned_spec().is_some_and(|spec| spec.content_of(address).is_some())
     };
-    let machines = machines.filter(|machine| counts(&machine.ownership.address));
-    let live = machines.filter(|machine| machine.ownership.token != *token && !is_gone(machine.state)).count();
+    let slots = machines.filter(counts).map(|machine| &machine.ownership.address).filter(is_counted);
+    let live = slots.collect::<BTreeSet<_>>().len();
     let is_repeated = input.cloud.machines_at(address).any(|machine| machine.ownership.token == *token);
     if live >= wanted as usize && !is_repeated {
         return Err(format!("a machine is created for {address} although its group has {live} of {wanted}"));
@@ -58,10 +65,37 @@ fn check_surplus(input: &CheckInput<'_>, request: &MachineRequest) -> Result<(),
     Ok(())
 }
 
+/// Checks that a new wave and the second machines of other slots stay within `max_surge`.
+fn check_surge(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &ClusterState) -> Result<(), String> {
+    for wave in new.waves().filter(|wave| wave.stage == Some(WaveStage::Surge) && stage_in(old, wave).is_none()) {
+        let Some(group) = input.history.specs.get(&new.revision).and_then(|spec| spec.groups.get(&wave.group)) else {
+            continue;
+        };
+        let has_two = |address: &Address| {
+            let mut live = input.cloud.live_machines_at(address).filter(|it| it.state != MachineState::ShuttingDown);
+            live.nth(1).is_some()
+        };
+        let additional = wave.addresses().count() + group.addresses().filter(has_two).count();
+        let allowed = group.max_surge.of(group.count) as usize;
+        if additional > allowed {
+            return Err(format!(
+                "an update gives {} {additional} additional machines; the maximum is {allowed}",
+                group.name
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the stage that a wave had in an earlier cluster state.
+fn stage_in(state: Option<&ClusterState>, wave: &Batch) -> Option<WaveStage> {
+    state?.waves().find(|other| other.group == wave.group && other.generation == wave.generation)?.stage
+}
+
 /// Checks that a node was drained before an update or its removal.
 fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -> Result<(), String> {
     let address = &sent.call.address;
-    let operation = input.history.state.as_ref().and_then(|state| state.operations.get(address));
+    let operation = input.history.state.as_ref().and_then(|state| state.intent(address));
     if !operation.is_some_and(|it| matches!(it.kind, OperationKind::Update | OperationKind::Remove)) {
         return Ok(());
     }
@@ -110,11 +144,14 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
     for group in spec.groups.values().filter(|group| group.role != Role::Manager) {
         let of_group = |address: &&Address| address.group() == group.name && spec.content_of(address).is_some();
         let updates = new.operations.iter().filter(|(_, operation)| operation.kind == OperationKind::Update);
-        let updated: BTreeSet<&Address> = updates.map(|(address, _)| address).filter(of_group).collect();
-        let is_old = |address: &Address| old.is_some_and(|old| old.operations.contains_key(address));
-        if updated.iter().all(|address| is_old(address) || down_since.contains_key(*address)) {
+        let mut updated: BTreeSet<&Address> = updates.map(|(address, _)| address).filter(of_group).collect();
+        let is_old = |address: &Address| old.is_some_and(|old| old.intent(address).is_some());
+        let starts = updated.iter().any(|address| !is_old(address) && !down_since.contains_key(*address));
+        let without_successors = slots_without_successors(input, old, new, group);
+        if !starts && without_successors.iter().all(|address| down_since.contains_key(address)) {
             continue;
         }
+        updated.extend(&without_successors);
         let is_ready = |address: &Address| {
             let mut live = input.cloud.live_machines_at(address);
             live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy))
@@ -134,6 +171,20 @@ fn check_budget(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cluste
         }
     }
     Ok(())
+}
+
+/// Returns the slots of `group` that a wave begins to drain although it has not created their successors.
+fn slots_without_successors(
+    input: &CheckInput<'_>,
+    old: Option<&ClusterState>,
+    new: &ClusterState,
+    group: &GroupSpec,
+) -> Vec<Address> {
+    let begins = |wave: &&Batch| wave.stage == Some(WaveStage::Drain) && stage_in(old, wave) != wave.stage;
+    let Some(wave) = new.waves().filter(begins).find(|wave| wave.group == group.name) else { return Vec::new() };
+    let has_successor =
+        |address: &Address| input.cloud.machines_at(address).any(|it| it.ownership.generation == wave.generation);
+    wave.addresses().filter(|address| !has_successor(address)).collect()
 }
 
 /// Checks that the ready workers of a removed group stay while a slot of another one has no node yet.
@@ -159,7 +210,8 @@ fn check_successors(input: &CheckInput<'_>, old: Option<&ClusterState>, new: &Cl
         let is_needed = |node: &Node| node.manager.is_some() || node.ip.is_some_and(|ip| pinned_ips.contains(&ip));
         let mut live = input.cloud.live_machines_at(address);
         live.any(|machine| input.cloud.node_on(&machine.id).is_some_and(|node| node.healthy && !node.impersonates))
-            && swarm.nodes_of(address).any(|node| node.state == NodeState::Ready && !is_needed(node))
+            && swarm.nodes_of(address).any(|node| node.state == NodeState::Ready)
+            && !swarm.nodes_of(address).any(is_needed)
     };
     match removed.find(serves) {
         Some(address) => Err(format!("{address} is removed before {successor} has a node")),

@@ -11,7 +11,7 @@ mod services;
 use std::fmt;
 use std::sync::Arc;
 
-use kit_model::{Address, Authority, ClusterState, ClusterUid, MachineId, Spec};
+use kit_model::{Address, Authority, ClusterState, ClusterUid, MachineId, Spec, WaveStage};
 use kit_sim::SimCloud;
 
 use crate::history::{Event, History};
@@ -154,6 +154,20 @@ impl CheckInput<'_> {
     /// Returns the revision of [`Self::planned_state`].
     fn planned_spec(&self) -> Option<&Arc<Spec>> {
         self.history.specs.get(&self.planned_state()?.revision)
+    }
+
+    /// True if `state` orders the termination of a machine of `address`.
+    fn is_pending_termination(&self, state: &ClusterState, address: &Address, id: &MachineId) -> bool {
+        match self.cloud.machine(id) {
+            Some(machine) => {
+                machine.ownership.address == *address && state.is_pending_termination(id, &machine.ownership)
+            }
+            // The cloud has forgotten the machine and its tags.
+            None => {
+                state.operations.get(address).is_some_and(|operation| operation.pending_termination.contains(id))
+                    || state.wave_of(address).is_some_and(|wave| wave.stage == Some(WaveStage::Terminate))
+            }
+        }
     }
 
     /// Returns the member of a machine.

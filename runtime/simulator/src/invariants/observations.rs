@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use kit_model::{
     Action, Address, Authority, ClusterState, Inventory, Machine, MachineId, MachineState, Node, NodeState, Operation,
-    OperationKind, Outcome, OwnershipTags,
+    OperationKind, Outcome, OwnershipTags, WaveStage,
 };
 use kit_sim::SimMachine;
 
@@ -22,9 +22,11 @@ const CLOCK_TOLERANCE_MS: u64 = 3_000;
 fn other_live_machine<'a>(input: &'a CheckInput<'_>, sent: &SentCall) -> Option<&'a SimMachine> {
     let Action::CreateMachine(request) = &sent.call.action else { return None };
     let operation = input.history.state.as_deref().and_then(|state| state.operations.get(&request.address));
-    // The former machine of a slot may still be shutting down, because a slot has no IP address of its own.
+    let wave = input.planned_state().and_then(|state| state.wave_of(&request.address));
+    // The former machine of a slot may still exist, because a slot has no IP address of its own. I15 limits the surge.
     let is_leaving = |machine: &SimMachine| {
         machine.state == MachineState::ShuttingDown
+            || wave.and_then(|wave| wave.stage_of_former(&machine.ownership)) == Some(WaveStage::Surge)
             || operation.is_some_and(|operation| operation.pending_termination.contains(&machine.id))
     };
     let mut live = input.cloud.live_machines_at(&request.address);
@@ -148,17 +150,22 @@ pub(super) fn i19(input: &CheckInput<'_>) -> Result<(), String> {
     let address = &sent.call.address;
     let operation = input.history.state.as_deref().and_then(|state| state.operations.get(address));
     let harm = match &sent.call.action {
-        Action::CreateMachine(_) => {
+        Action::CreateMachine(request) => {
+            // The former machine of a slot may run next to the successor that its wave or operation still expects.
+            let intent = input.history.state.as_deref().and_then(|state| state.intent(address));
+            let is_expected = request.ip.is_none() && intent.is_some_and(|it| it.generation == request.generation);
             let live = input.cloud.live_machines_at(address);
+            let live = live.filter(|machine| !is_expected || machine.ownership.generation >= request.generation);
             let count = live.filter(|machine| machine.state != MachineState::ShuttingDown).count();
-            (count > 1).then(|| format!("{address} has {count} machines"))
+            let is_new = input.cloud.live_machines_at(address).any(|machine| machine.made_ms == input.at_ms);
+            (count > 1 && is_new).then(|| format!("{address} has {count} machines"))
         }
         Action::CreateVolume { .. } => {
             let count = input.cloud.volumes_at(address).count();
             (count > 1).then(|| format!("{address} has {count} volumes"))
         }
-        Action::TerminateMachine { machine } if was_ready => operation
-            .is_none_or(|operation| !operation.pending_termination.contains(machine))
+        Action::TerminateMachine { machine } if was_ready => (input.history.state.as_deref())
+            .is_none_or(|state| !input.is_pending_termination(state, address, machine))
             .then(|| format!("{machine} of {address} was ready, and is not pending termination")),
         Action::RebootMachine { machine } if was_ready => {
             operation.is_none().then(|| format!("{machine} of {address} was ready, and has no operation"))
@@ -289,7 +296,7 @@ impl Decision<'_> {
             new.failures.get(address).is_some_and(|failures| failures.count >= history.policy.max_failures)
         };
         let is_updated = |address: &Address| {
-            old.and_then(|old| old.operations.get(address)).is_some_and(|it| it.kind == OperationKind::Update)
+            old.and_then(|old| old.intent(address)).is_some_and(|it| it.kind == OperationKind::Update)
         };
         // A failed update is rolled back, regardless of the other members.
         if is_updated(address) {

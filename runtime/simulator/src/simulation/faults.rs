@@ -11,6 +11,7 @@ use super::operator::{Change, ResumeOptions};
 use super::{Simulation, Task};
 use crate::fault::{Fault, FaultKind, Target};
 use crate::run::TimelineActor;
+use crate::stack::sample_stack;
 
 /// Usual time until a supervisor restarts kitc, in milliseconds.
 const RESTART_MS: u64 = 1_500;
@@ -93,6 +94,7 @@ impl Simulation {
             FaultKind::Resize => self.operator.change(|edition| edition.resize += 1),
             FaultKind::Rollback => self.operator.changes.push_back(Change::Rollback),
             FaultKind::Pause => self.operator.changes.push_back(Change::Pause),
+            FaultKind::Deploy => self.deploy(&sample_stack(self.cluster.managers())),
             FaultKind::RotateCa if self.may_rotate_ca() => self.inject(&CloudFault::RotateCa),
             _ => {}
         }

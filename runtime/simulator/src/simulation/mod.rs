@@ -387,6 +387,12 @@ impl Simulation {
             && self.decisions.is_multiple_of(CHECK_DETERMINISM_EVERY)
             && self.cluster.managers().len() <= MAX_MANAGERS_TO_CHECK;
         let former = is_checked.then(|| Box::new((running.reconciler.clone(), event.clone())));
+        let lacks_manager = match &event {
+            Event::Observed(_, seen) => {
+                matches!(&seen.inventory, Some(Ok(listed)) if self.cluster.lacks_manager_in(listed))
+            }
+            _ => false,
+        };
         let effects: Vec<Effect> = running.reconciler.handle(event, now);
         running.lease_guard = running.reconciler.lease_guard();
         let differs = former.and_then(|former| {
@@ -399,7 +405,8 @@ impl Simulation {
                 .then(|| format!("{member} acted although nothing had changed, and no timer had ended: {effects:?}"))
         });
         let waits = running.reconciler.blocked().iter().filter(|blocked| invariants::may_depend_on_workers(blocked));
-        let waits: Vec<BlockedCondition> = waits.cloned().collect();
+        // A plan cannot react to a loss that its listing does not show.
+        let waits: Vec<BlockedCondition> = waits.filter(|_| lacks_manager).cloned().collect();
         // The driver caches the cluster state on the state volume.
         if let Some(state) = running.reconciler.cluster_state() {
             let cached = self.volumes.get(member).and_then(|volume| volume.state.as_ref());

@@ -222,8 +222,10 @@ impl Simulation {
         self.touch();
         let Some((via, Versioned { version, value: state })) = self.read_state() else { return };
         let Some((next, wanted, what)) = self.changed_state(change, &state) else {
-            // It is already committed, or no longer possible.
-            self.operator.changes.pop_front();
+            // It is already committed, or no longer possible. The operator notices if a former leader has shown an old state.
+            if self.cloud.leader().as_ref() == Some(&via) {
+                self.operator.changes.pop_front();
+            }
             return;
         };
         // A commit without an answer may still take effect.

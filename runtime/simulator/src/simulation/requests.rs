@@ -145,6 +145,9 @@ impl Simulation {
                 let running = self.controllers.get(&member).and_then(|controller| controller.running.as_ref());
                 let reads_tasks = running.is_some_and(|running| running.reads_tasks);
                 let mut swarm = self.cloud.nodes(&member, at_ms);
+                if reads_tasks {
+                    self.relist_services();
+                }
                 swarm.iter_mut().for_each(|swarm| self.scheduler.add_tasks(swarm, reads_tasks));
                 seen.swarm = Some(swarm.map(Arc::new));
                 seen.boot_reports = self.cloud.boot_reports(&member, at_ms);
@@ -371,7 +374,7 @@ impl Simulation {
             Actor::Controller { member, .. } => Sender::Member(member.clone()),
             Actor::Operator(_) => Sender::Operator,
         };
-        let on_host = self.execute_on_host(&from, &sent.call);
+        let on_host = self.execute_on_host(&from, &sent.call).or_else(|| self.change_service(&from, &sent.call.action));
         let outcome = on_host.unwrap_or_else(|| self.cloud.execute(&from, &self.uid, &sent.call, at_ms));
         if lost.is_some() {
             // The fault that delayed it, or lost its answer, takes effect only now.

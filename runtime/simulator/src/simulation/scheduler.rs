@@ -1,16 +1,17 @@
 //! Docker's orchestrator and scheduler for the services of a simulated Swarm, and the check of I26.
 //!
 //! It runs once a second. As in Docker Engine 28.5, a drain stops a task before its successor starts, a new task goes to the node with the
-//! fewest tasks of its service, and no running task moves by itself.
+//! fewest tasks of its service, and no running task moves by itself. A service with Kit's temporary settings starts its new task first.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Address, Amount, Availability, Constraint, DrainHazard, NODE_LABELS, Node, NodeAttributes, NodeId, NodeRole,
-    NodeState, OperationKind, ServiceMode, SwarmService, SwarmView, TaskState, Workload,
+    Action, Address, Amount, Availability, CallError, Constraint, DrainHazard, ErrorClass, NODE_LABELS, Node,
+    NodeAttributes, NodeId, NodeRole, NodeState, OperationKind, Outcome, ServiceChange, ServiceMode, SwarmService,
+    SwarmView, TaskState, WaveStage, Workload,
 };
-use kit_sim::SimNode;
+use kit_sim::{Sender, SimNode};
 
 use super::{Simulation, Task};
 use crate::history::Event;
@@ -43,11 +44,30 @@ pub(super) struct Scheduler {
     drained: BTreeSet<NodeId>,
     /// Last time at which something other than Kit may have stopped a task, or delayed a request.
     disturbed_ms: Option<u64>,
+    /// What each node offers, as long as it stays the same.
+    offers: BTreeMap<NodeId, Offer>,
+    /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes unless that does.
+    idle: (u64, u64),
+}
+
+#[derive(Debug, Clone)]
+struct Offer {
+    /// Version and state of the node.
+    node: (u64, NodeState),
+    since_ms: u64,
+    /// For each service, whether its constraints allow the node.
+    fits: Arc<[bool]>,
 }
 
 #[derive(Debug, Clone)]
 struct RunningService {
+    /// Its position in the stack.
+    index: usize,
     settings: StackService,
+    /// The service as Docker lists it, without its tasks and eligible nodes.
+    listed: SwarmService,
+    /// Nodes that Kit's temporary settings exclude, each with its version at that time.
+    leaving: BTreeMap<NodeId, u64>,
     tasks: Vec<SimTask>,
     /// `None` until the cluster is ready.
     outage: Option<ServiceOutage>,
@@ -79,14 +99,17 @@ enum Slot {
 struct Host {
     listed: Node,
     actual: SimNode,
-    attributes: NodeAttributes,
+    offer: Offer,
     is_new_machine: bool,
 }
 
 impl Scheduler {
     pub(super) fn new(stack: &[StackService]) -> Self {
-        let running = |settings: &StackService| RunningService {
+        let running = |(index, settings): (usize, &StackService)| RunningService {
+            index,
             settings: settings.clone(),
+            listed: service_of(settings),
+            leaving: BTreeMap::new(),
             tasks: Vec::new(),
             outage: None,
             down_since_ms: None,
@@ -94,7 +117,7 @@ impl Scheduler {
             failures: Vec::new(),
             taken: BTreeMap::new(),
         };
-        Self { services: stack.iter().map(running).collect(), ..Self::default() }
+        Self { services: stack.iter().enumerate().map(running).collect(), ..Self::default() }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -119,6 +142,11 @@ impl Scheduler {
         self.services.iter().find(starts).map(|service| service.settings.name.as_str())
     }
 
+    /// Returns a service that has Kit's temporary settings.
+    pub(super) fn changed_service(&self) -> Option<&str> {
+        self.services.iter().find(|service| !service.leaving.is_empty()).map(|service| service.settings.name.as_str())
+    }
+
     /// Returns the number of tasks that run, start or stop on a node.
     pub(super) fn tasks_by_node(&self) -> BTreeMap<NodeId, u32> {
         let mut counts = BTreeMap::new();
@@ -140,8 +168,7 @@ impl Simulation {
         if self.cluster.stack().is_empty() || !self.scheduler.is_empty() || self.violation.is_some() {
             return;
         }
-        self.scheduler = Scheduler::new(self.cluster.stack());
-        self.schedule(self.at_ms, Task::ScheduleTasks);
+        self.deploy(Arc::clone(&self.cluster).stack());
         self.run_until_converged();
         for service in &mut self.scheduler.services {
             let tasks = count(service.tasks.iter().filter(|task| task.state == TaskState::Running));
@@ -157,13 +184,35 @@ impl Simulation {
         }
     }
 
+    /// Deploys services, unless the Swarm has some.
+    pub(super) fn deploy(&mut self, stack: &[StackService]) {
+        if self.scheduler.is_empty() {
+            self.scheduler = Scheduler::new(stack);
+            self.schedule_tasks();
+        }
+    }
+
     /// Advances all tasks by one tick.
     pub(super) fn schedule_tasks(&mut self) {
         self.schedule(self.at_ms + TICK_MS, Task::ScheduleTasks);
+        let (changes, until_ms) = self.scheduler.idle;
+        if changes != self.cloud.changes() || self.at_ms >= until_ms {
+            self.advance_tasks();
+        }
+    }
+
+    /// Lists the services again after a change of the cloud. A real controller derives their eligible nodes from the same list of nodes.
+    pub(super) fn relist_services(&mut self) {
+        if !self.scheduler.is_empty() && self.scheduler.idle.0 != self.cloud.changes() {
+            self.advance_tasks();
+        }
+    }
+
+    fn advance_tasks(&mut self) {
         let (at_ms, hosts) = (self.at_ms, self.hosts_of_tasks());
-        let mut load = self.scheduler.tasks_by_node();
         if self.cloud.leader().is_some() {
             self.check_budgets(&hosts);
+            let mut load = self.history.tasks.clone().unwrap_or_default();
             for service in &mut self.scheduler.services {
                 service.advance(&hosts, at_ms);
                 service.add_tasks(&hosts, &mut load, at_ms);
@@ -171,39 +220,69 @@ impl Simulation {
         }
         self.scheduler.services.iter_mut().for_each(|service| service.measure(&hosts, at_ms));
         let listed: Vec<SwarmService> = self.scheduler.services.iter().map(|service| service.list(&hosts)).collect();
-        if *listed != *self.scheduler.listed {
+        let has_changed = *listed != *self.scheduler.listed;
+        if has_changed {
             self.scheduler.listed = listed.into();
             self.history.tasks = Some(self.scheduler.tasks_by_node());
             self.wake_controllers();
             self.touch();
         }
+        let tasks = self.scheduler.services.iter().flat_map(|service| &service.tasks);
+        let due_ms =
+            tasks.filter(|task| task.state != TaskState::Unplaced && task.due_ms > at_ms).map(|task| task.due_ms);
+        let is_busy = has_changed || self.scheduler.disturbed_ms == Some(at_ms);
+        let until_ms = if is_busy { at_ms } else { due_ms.fold(self.cloud.next_change_ms(), u64::min) };
+        self.scheduler.idle = (self.cloud.changes(), until_ms);
     }
 
-    fn hosts_of_tasks(&self) -> BTreeMap<NodeId, Host> {
+    /// Executes a request that changes a service. `None` for other requests.
+    pub(super) fn change_service(&mut self, from: &Sender, action: &Action) -> Option<Outcome> {
+        let Action::ChangeService { service, version, change } = action else { return None };
+        if !matches!(from, Sender::Member(member) if self.cloud.leader().as_ref() == Some(member)) {
+            return Some(Outcome::Unknown("the Swarm does not answer".to_owned()));
+        }
+        let mut services = self.scheduler.services.iter_mut();
+        let Some(service) = services.find(|it| it.settings.name == *service && it.listed.version == *version) else {
+            let (code, message) = ("Unknown".to_owned(), "update out of sequence".to_owned());
+            return Some(Outcome::Refused(CallError { class: ErrorClass::NotYet, code, message }));
+        };
+        service.listed.version += 1;
+        match change {
+            ServiceChange::LeaveNode(node) => {
+                let version = self.cloud.true_nodes().nodes.iter().find(|it| it.id == *node).map_or(0, |it| it.version);
+                service.leaving.insert(node.clone(), version);
+            }
+            ServiceChange::Restore => service.leaving.clear(),
+            // Only `kitc rebalance` sends it.
+            ServiceChange::Spread { .. } => {}
+        }
+        self.advance_tasks();
+        Some(Outcome::Done)
+    }
+
+    fn hosts_of_tasks(&mut self) -> BTreeMap<NodeId, Host> {
         let first = self.cluster.spec();
+        let Scheduler { offers, services, .. } = &mut self.scheduler;
         let host = |listed: Node| {
             let actual = self.cloud.node(&listed.id)?;
             let machine = actual.machine.as_ref().and_then(|machine| self.cloud.machine(machine));
             let address = &actual.address;
             let first_content = first.content_of(address).or(first.group_of(address).map(|group| &group.content));
-            let role = if listed.role == NodeRole::Manager { "manager" } else { "worker" };
-            let hostname = address.within_group().filter(|_| address.slot().is_none()).unwrap_or(listed.id.as_str());
-            let fixed = [
-                ("node.id", listed.id.as_str()),
-                ("node.hostname", hostname),
-                ("node.role", role),
-                ("node.platform.os", "linux"),
-                ("node.platform.arch", "x86_64"),
-            ];
-            let labels = listed.labels.iter().map(|(name, value)| (format!("{NODE_LABELS}{name}"), value.clone()));
-            let host = Host {
-                attributes: labels.chain(fixed.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect(),
-                is_new_machine: machine
-                    .is_some_and(|it| first_content.is_some_and(|first| *first != it.ownership.content)),
-                actual,
-                listed,
-            };
-            Some((host.listed.id.clone(), host))
+            let is_new_machine =
+                machine.is_some_and(|it| first_content.is_some_and(|first| *first != it.ownership.content));
+            let node = (listed.version, listed.state);
+            let offer = offers.get(&listed.id).filter(|offer| offer.node == node).cloned().unwrap_or_else(|| {
+                let attributes = attributes_of(&listed, address);
+                let fits = |service: &RunningService| {
+                    let mut constraints =
+                        service.settings.constraints.iter().filter_map(|text| Constraint::parse(text));
+                    constraints.all(|constraint| constraint.allows(&attributes))
+                };
+                let offer = Offer { node, since_ms: self.at_ms, fits: services.iter().map(fits).collect() };
+                offers.insert(listed.id.clone(), offer.clone());
+                offer
+            });
+            Some((listed.id.clone(), Host { listed, actual, offer, is_new_machine }))
         };
         self.cloud.true_nodes().nodes.into_iter().filter_map(host).collect()
     }
@@ -212,13 +291,20 @@ impl Simulation {
     fn check_budgets(&mut self, hosts: &BTreeMap<NodeId, Host>) {
         let at_ms = self.at_ms;
         let is_voluntary = |address: &Address| {
-            let operation = self.history.state.as_ref().and_then(|state| state.operations.get(address));
+            let Some(state) = &self.history.state else { return false };
             let is_removed = self.history.spec().is_some_and(|spec| spec.content_of(address).is_none());
-            operation.is_some_and(|it| it.availability.is_some() && (it.kind == OperationKind::Update || is_removed))
+            // The drain of a machine that is pending termination only softens what is decided.
+            let is_planned = |it: &kit_model::Operation| {
+                let is_change = matches!(it.kind, OperationKind::Update | OperationKind::Remove) || is_removed;
+                it.availability.is_some() && it.pending_termination.is_empty() && is_change
+            };
+            state.operations.get(address).is_some_and(is_planned)
+                || state.wave_of(address).is_some_and(|wave| wave.stage == Some(WaveStage::Drain))
         };
         let drained = || hosts.values().filter(|host| host.listed.availability == Availability::Drain);
         let is_new = |host: &&Host| !self.scheduler.drained.contains(&host.listed.id);
-        let new: Vec<&Host> = drained().filter(is_new).filter(|host| is_voluntary(&host.actual.address)).collect();
+        let takes_tasks = |host: &&Host| host.actual.healthy && is_voluntary(&host.actual.address);
+        let new: Vec<&Host> = drained().filter(is_new).filter(takes_tasks).collect();
         // Kit decides by what the Swarm reports, and that lags behind a failure.
         let is_unnoticed = |host: &Host| host.listed.state == NodeState::Ready && !host.actual.healthy;
         let has_tasks = |host: &Host| self.history.tasks.as_ref().is_some_and(|it| it.contains_key(&host.listed.id));
@@ -230,12 +316,39 @@ impl Simulation {
         self.scheduler.drained = drained().map(|host| host.listed.id.clone()).collect();
         let mut violations = Vec::new();
         for service in &mut self.scheduler.services {
+            violations.extend(service.check_no_gap(&new, hosts, at_ms).err().filter(|_| !is_disturbed));
             violations.extend(service.take_tasks(&new, hosts, is_disturbed).err());
         }
         for what in violations {
             self.check_invariants(Event::BudgetExceeded(&what));
         }
     }
+}
+
+/// Returns a service as Docker lists it, without its tasks and eligible nodes.
+fn service_of(settings: &StackService) -> SwarmService {
+    let constraints = settings.constraints.iter().filter_map(|text| Constraint::parse(text));
+    SwarmService {
+        budget_label: settings.budget_label.clone(),
+        order_label: settings.order_label.clone(),
+        required_keys: constraints.filter(|it| it.is_equal).filter_map(|it| it.attribute()).collect(),
+        max_per_node: settings.max_per_node,
+        hazard: settings.hazard,
+        ..SwarmService::new(&settings.name, settings.mode)
+    }
+}
+
+fn attributes_of(node: &Node, address: &Address) -> NodeAttributes {
+    let hostname = address.within_group().filter(|_| address.slot().is_none()).unwrap_or(node.id.as_str());
+    let fixed = [
+        ("node.id", node.id.as_str()),
+        ("node.hostname", hostname),
+        ("node.role", if node.role == NodeRole::Manager { "manager" } else { "worker" }),
+        ("node.platform.os", "linux"),
+        ("node.platform.arch", "x86_64"),
+    ];
+    let labels = node.labels.iter().map(|(name, value)| (format!("{NODE_LABELS}{name}"), value.clone()));
+    labels.chain(fixed.map(|(key, value)| (key.to_owned(), value.to_owned()))).collect()
 }
 
 fn count<T>(items: impl Iterator<Item = T>) -> u32 {
@@ -254,8 +367,48 @@ impl SimTask {
 
 impl RunningService {
     fn fits(&self, host: &Host) -> bool {
-        let mut constraints = self.settings.constraints.iter().filter_map(|text| Constraint::parse(text));
-        constraints.all(|constraint| constraint.allows(&host.attributes))
+        host.offer.fits[self.index]
+    }
+
+    fn accepts(&self, host: &Host) -> bool {
+        host.listed.state == NodeState::Ready
+            && host.listed.availability == Availability::Active
+            && self.fits(host)
+            && !self.leaving.contains_key(&host.listed.id)
+    }
+
+    fn has_room(&self, node: &NodeId) -> bool {
+        self.settings.max_per_node.is_none_or(|max| self.wanted_on(node) < max)
+    }
+
+    fn is_leaving(&self, task: &SimTask) -> bool {
+        task.node.as_ref().is_some_and(|node| self.leaving.contains_key(node))
+    }
+
+    /// True if Docker stops a task for a constraint. It checks those of an active node whenever that changes.
+    fn is_rejected(&self, host: &Host) -> bool {
+        let has_changed = self.leaving.get(&host.listed.id).is_some_and(|version| *version != host.listed.version);
+        !self.fits(host) || (has_changed && host.listed.availability == Availability::Active)
+    }
+
+    /// Checks that a service that starts first loses no task by the drains of `new`, if another node has long been able to take it.
+    fn check_no_gap(&self, new: &[&Host], hosts: &BTreeMap<NodeId, Host>, at_ms: u64) -> Result<(), String> {
+        if !self.listed.starts_first() {
+            return Ok(());
+        }
+        let running = || self.tasks.iter().filter(|task| task.state == TaskState::Running);
+        let is_stopped = |task: &&SimTask| {
+            let is_taken = |host: &Host| new.iter().any(|new| new.listed.id == host.listed.id);
+            task.host(hosts).is_some_and(|host| is_taken(host) || (self.is_leaving(task) && self.is_rejected(host)))
+        };
+        let is_alone = |task: &&SimTask| running().filter(|other| other.slot == task.slot).count() == 1;
+        let could_take = |host: &Host| {
+            self.accepts(host) && self.has_room(&host.listed.id) && host.offer.since_ms + MAX_UNNOTICED_MS <= at_ms
+        };
+        if running().filter(is_stopped).any(|task| is_alone(&task)) && hosts.values().any(could_take) {
+            return Err(format!("{} starts first, but loses a task before its successor runs", self.settings.name));
+        }
+        Ok(())
     }
 
     fn wanted_on(&self, node: &NodeId) -> u32 {
@@ -268,7 +421,10 @@ impl RunningService {
         let running_on =
             |node: &NodeId| count(self.tasks.iter().filter(is_running).filter(|task| task.node.as_ref() == Some(node)));
         // A global service loses nothing by a task that starts on another node.
-        let is_lost = |task: &&SimTask| task.state == TaskState::Starting && matches!(task.slot, Slot::Replica(_));
+        let is_replaced = |task: &SimTask| self.tasks.iter().filter(is_running).any(|other| other.slot == task.slot);
+        let is_lost = |task: &&SimTask| {
+            task.state == TaskState::Starting && matches!(task.slot, Slot::Replica(_)) && !is_replaced(task)
+        };
         let starting = count(self.tasks.iter().filter(is_lost));
         let now_taken: Vec<(NodeId, u32)> =
             new.iter().map(|it| (it.listed.id.clone(), running_on(&it.listed.id))).collect();
@@ -279,10 +435,7 @@ impl RunningService {
         let earlier = self.taken.len();
         self.taken.extend(now_taken.into_iter().filter(|(_, tasks)| *tasks > 0));
         let name = &self.settings.name;
-        let labelled = SwarmService {
-            budget_label: self.settings.budget_label.clone(),
-            ..SwarmService::new(name, self.settings.mode)
-        };
+        let labelled = &self.listed;
         if self.taken.len() == earlier || labelled.budget() == Amount::Percent(100) || is_disturbed {
             return Ok(());
         }
@@ -303,7 +456,8 @@ impl RunningService {
         for index in 0..self.tasks.len() {
             let task = &self.tasks[index];
             let host = task.host(hosts);
-            let is_evicted = host.is_some_and(|it| it.listed.availability == Availability::Drain || !self.fits(it));
+            let is_evicted =
+                host.is_some_and(|it| it.listed.availability == Availability::Drain || self.is_rejected(it));
             let answers = host.is_some_and(|host| host.actual.healthy);
             let fails = self.settings.fails_on_new_machines && host.is_some_and(|host| host.is_new_machine);
             let task = &mut self.tasks[index];
@@ -317,6 +471,17 @@ impl RunningService {
                 _ => {}
             }
         }
+        // Of two tasks in one slot, one that runs and may stay ends the other.
+        for index in (0..self.tasks.len()).rev().filter(|_| self.listed.starts_first()) {
+            let task = &self.tasks[index];
+            if task.state == TaskState::Running && !self.is_leaving(task) {
+                let slot = task.slot.clone();
+                let others = self.tasks.iter_mut().enumerate().filter(|(other, it)| *other != index && it.slot == slot);
+                for (_, other) in others.filter(|(_, other)| other.is_wanted() && other.node.is_some()) {
+                    (other.state, other.due_ms) = (TaskState::Stopping, at_ms + self.settings.stop_ms);
+                }
+            }
+        }
         self.tasks.retain(|task| {
             let is_gone = task.node.is_some() && task.host(hosts).is_none_or(|it| it.listed.state == NodeState::Down);
             let has_stopped = task.state == TaskState::Stopping && at_ms >= task.due_ms;
@@ -326,20 +491,19 @@ impl RunningService {
 
     /// Gives each slot without a task a new one. `load` is the number of tasks on each node.
     fn add_tasks(&mut self, hosts: &BTreeMap<NodeId, Host>, load: &mut BTreeMap<NodeId, u32>, at_ms: u64) {
-        let accepts = |host: &&Host| {
-            host.listed.state == NodeState::Ready && host.listed.availability == Availability::Active && self.fits(host)
-        };
-        let candidates: Vec<&NodeId> = hosts.values().filter(accepts).map(|host| &host.listed.id).collect();
+        let candidates: Vec<&NodeId> = hosts.values().filter(|it| self.accepts(it)).map(|it| &it.listed.id).collect();
         let slots: Vec<Slot> = match self.settings.mode {
             ServiceMode::Replicated(replicas) => (1..=replicas).map(Slot::Replica).collect(),
             ServiceMode::Global => candidates.iter().map(|node| Slot::Global((*node).clone())).collect(),
             ServiceMode::Job => Vec::new(),
         };
         for slot in slots {
-            let former: Vec<&SimTask> = self.tasks.iter().filter(|task| task.slot == slot).collect();
-            if former.iter().any(|task| task.is_wanted()) || self.started.contains(&slot) {
+            let is_filled = |task: &SimTask| task.slot == slot && task.is_wanted() && !self.is_leaving(task);
+            if self.tasks.iter().any(is_filled) || self.started.contains(&slot) {
                 continue;
             }
+            let former: Vec<&SimTask> =
+                self.tasks.iter().filter(|task| task.slot == slot && !task.is_wanted()).collect();
             let failures = former.iter().rev().take_while(|task| task.state == TaskState::Failed).count();
             let begin_ms = match former.last() {
                 Some(task) if task.state == TaskState::Stopping => task.due_ms,
@@ -356,7 +520,7 @@ impl RunningService {
                 Some(_) => TaskState::Starting,
             };
             if former.len() > HISTORY
-                && let Some(oldest) = self.tasks.iter().position(|task| task.slot == slot)
+                && let Some(oldest) = self.tasks.iter().position(|task| task.slot == slot && !task.is_wanted())
             {
                 self.tasks.remove(oldest);
             }
@@ -369,12 +533,11 @@ impl RunningService {
     }
 
     fn choose_node(&self, candidates: &[&NodeId], load: &BTreeMap<NodeId, u32>) -> Option<NodeId> {
-        let has_room = |node: &&NodeId| self.settings.max_per_node.is_none_or(|max| self.wanted_on(node) < max);
         let rank = |node: &&NodeId| {
             let is_faulty = self.failures.iter().filter(|(failed, _)| failed == *node).count() >= FAULTY_NODE_FAILURES;
             (is_faulty, self.wanted_on(node), load.get(*node).copied().unwrap_or(0))
         };
-        candidates.iter().copied().filter(has_room).min_by_key(rank).cloned()
+        candidates.iter().copied().filter(|node| self.has_room(node)).min_by_key(rank).cloned()
     }
 
     /// Records how many tasks really serve.
@@ -385,9 +548,9 @@ impl RunningService {
         let Some(outage) = self.outage.as_mut().filter(|outage| outage.first_tasks > 0) else { return };
         outage.is_down = serving == 0;
         outage.fewest_tasks = outage.fewest_tasks.min(serving);
-        self.down_since_ms = (serving == 0).then(|| self.down_since_ms.unwrap_or(at_ms));
-        let down_ms = self.down_since_ms.map_or(0, |since_ms| at_ms + TICK_MS - since_ms);
+        let down_ms = self.down_since_ms.map_or(if serving == 0 { TICK_MS } else { 0 }, |since_ms| at_ms - since_ms);
         outage.longest_ms = outage.longest_ms.max(down_ms);
+        self.down_since_ms = (serving == 0).then(|| self.down_since_ms.unwrap_or(at_ms));
     }
 
     /// Returns the service as Kit reads it from Docker.
@@ -401,17 +564,12 @@ impl RunningService {
             };
             kit_model::Task { node: task.node.clone(), state: task.state, error }
         };
-        let constraints = settings.constraints.iter().filter_map(|text| Constraint::parse(text));
         let eligible = || hosts.values().filter(|host| self.fits(host)).map(|host| host.listed.id.clone()).collect();
         SwarmService {
-            name: settings.name.clone(),
-            mode: settings.mode,
-            budget_label: settings.budget_label.clone(),
             eligible: (!settings.constraints.is_empty()).then(eligible),
-            required_keys: constraints.filter(|it| it.is_equal).filter_map(|it| it.attribute()).collect(),
-            max_per_node: settings.max_per_node,
-            hazard: settings.hazard,
+            leaving: (!self.leaving.is_empty()).then(|| self.leaving.keys().cloned().collect()),
             tasks: self.tasks.iter().map(listed).collect(),
+            ..self.listed.clone()
         }
     }
 }

@@ -225,6 +225,10 @@ impl Simulation {
             let is_untagged = |voter: &SimNode| cloud.volumes_at(&voter.address).any(|volume| !volume.formed);
             let has_quorum = has_quorum
                 && (healthy > voters.len() / 2 || !voters.iter().any(|voter| is_untagged(voter) || is_removed(voter)));
+            let with_machine = voters.iter().filter(|voter| cloud.live_machines_at(&voter.address).next().is_some());
+            if with_machine.count() <= voters.len() / 2 && !history.has_hosts {
+                history.majority_terminated_ms = Some(at_ms);
+            }
             let unnoticed_ms = self.policy.standby_every_ms + RECOVERY_LISTS_EVERY_MS;
             note_span(&mut history.no_quorum, !has_quorum, at_ms, unnoticed_ms);
             note_span(&mut history.no_answers, healthy <= voters.len() / 2, at_ms, unnoticed_ms);
@@ -449,6 +453,9 @@ impl Simulation {
         }
         if let Some(service) = self.scheduler.starting_service() {
             return Some(format!("a task of service {service} is starting"));
+        }
+        if let Some(service) = self.scheduler.changed_service() {
+            return Some(format!("service {service} has Kit's temporary settings"));
         }
         if let Some(batch) = state.batches.first() {
             return Some(format!("{} has an open batch", batch.group));

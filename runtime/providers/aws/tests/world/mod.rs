@@ -189,6 +189,8 @@ pub fn spec(world: &World) -> Spec {
             max_unavailable: Amount::Count(1),
             drain_ms: 0,
             service_timeout_ms: 0,
+            max_surge: Amount::Count(0),
+            health: None,
             grace_ms: 0,
             start_timeout_ms: None,
             labels: BTreeMap::new(),
@@ -387,6 +389,7 @@ impl World {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: None,
         };
         let content = ContentHash::from("content");

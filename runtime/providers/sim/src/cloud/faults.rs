@@ -110,7 +110,11 @@ impl SimCloud {
         self.touch();
         match fault {
             CloudFault::Kill(address) => {
-                let key = self.machine_at(address)?;
+                // Of a slot with a successor, either machine may be hit.
+                let oldest = self.live_machines_at(address).next().filter(|_| self.now_ms.is_multiple_of(2));
+                let key = oldest
+                    .and_then(|it| crate::records::machine_key(&it.id))
+                    .map_or_else(|| self.machine_at(address), Ok)?;
                 if self.machines.get(&key).is_some_and(|machine| machine.state != MachineState::ShuttingDown) {
                     self.terminate_machine(key);
                 }

@@ -166,6 +166,7 @@ impl SimCloud {
     /// Returns the number of members of the service of `address`, and how many of the others are healthy. `None` if the member itself is not healthy.
     #[must_use]
     pub fn service_of(&self, address: &Address) -> Option<(usize, usize)> {
+        self.service_machine(address)?;
         let clusters = self.service_clusters(address.group());
         let cluster = clusters.iter().find(|cluster| cluster.is_served_by(address))?;
         Some((cluster.newest.members.len(), cluster.healthy() - 1))

@@ -168,7 +168,10 @@ impl SimCloud {
             return;
         }
         let Some(cluster_state) = &swarm.cluster_state else { return };
-        let intent = cluster_state.value.intent(&address).filter(|intent| intent.generation == generation);
+        let intent = cluster_state
+            .value
+            .intent(&address)
+            .filter(|it| it.generation == generation && it.kind != kit_model::OperationKind::Remove);
         let begun = intent.map(|intent| intent.begun_wall_ms);
         if begun.is_none_or(|begun_ms| now > begun_ms.saturating_add(ticket_ms)) {
             return;

@@ -155,8 +155,20 @@ impl SimCloud {
             .filter_map(|machine| Some((machine.boot.address.clone(), machine.finding.clone()?)))
             .collect();
         found.extend(self.service_reports());
+        found.extend(self.health_reports());
         found.sort_by(|(one, _), (other, _)| one.cmp(other));
         found
+    }
+
+    /// Returns the results of `health` scripts, which always pass, from the new machines of open operations.
+    fn health_reports(&self) -> impl Iterator<Item = (Address, BootReport)> {
+        let state = self.swarm.as_ref().and_then(|swarm| swarm.cluster_state.as_ref());
+        let joined = self.machines.values().filter(|it| it.boot.health && it.runs() && it.node.is_some());
+        joined.filter_map(move |machine| {
+            let intent = state?.value.intent(&machine.boot.address)?;
+            let report = BootReport::Health(intent.generation, None);
+            (intent.generation == machine.boot.generation).then(|| (machine.boot.address.clone(), report))
+        })
     }
 
     /// Applies a Swarm request on the leader.

@@ -147,6 +147,7 @@ impl TestCluster {
             disk: None,
             data_disk: None,
             spot: false,
+            health: false,
             join: None,
         };
         let content = ContentHash::from("content");

@@ -1,0 +1,105 @@
+//! Labels and availability of a node, as its group wants them.
+
+use std::collections::BTreeMap;
+
+use kit_model::{Action, Address, Availability, GroupSpec, MEMBER_LABEL, Node, Operation};
+
+use super::{MemberContext, Planner, StepResult};
+
+impl<'s> Planner<'s> {
+    /// Records the member or slot of a node in the Swarm.
+    pub(super) fn record_node(&mut self, address: &Address, node: &Node) -> StepResult {
+        let mut labels = BTreeMap::clone(&node.labels);
+        labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
+        let action = Action::SetLabels { node: node.id.clone(), version: node.version, labels };
+        self.add_step(address, action, "set the member of this node in the Swarm")
+    }
+
+    /// Corrects labels and availability of a node. Returns false if they are right.
+    pub(super) fn change_node(
+        &mut self,
+        it: &MemberContext<'s>,
+        operation: Option<&Operation>,
+        node: &'s Node,
+    ) -> StepResult<bool> {
+        let address = &it.address;
+        if let Some(former) = operation.and_then(|operation| operation.availability)
+            && node.availability != former
+        {
+            self.restore_availability(address, node, former, "restore its availability")?;
+            return Ok(true);
+        }
+        let (id, version) = (node.id.clone(), node.version);
+        let (action, why) = if let Some(labels) = wanted_labels(it.group, address, node) {
+            (Action::SetLabels { node: id, version, labels }, "labels are outdated")
+        } else if let Some(availability) = wanted_availability(it.group, node) {
+            let why = if it.group.tasks { "its group runs services" } else { "its group runs no services" };
+            (Action::SetAvailability { node: id, version, availability }, why)
+        } else {
+            return Ok(false);
+        };
+        self.start_repair(address)?;
+        self.add_step(address, action, why)?;
+        Ok(true)
+    }
+}
+
+/// Node label with the names of the labels that come from the file. Kit removes only those; others belong to operators.
+const OWN_LABELS: &str = "kit.labels";
+
+/// Node label of groups without services. On nodes with it, Kit controls the availability; on others, operators do.
+const NO_TASKS: &str = "kit.no-tasks";
+
+/// Returns true if a node has the labels and the availability of its group.
+pub(super) fn has_wanted_settings(group: &GroupSpec, address: &Address, node: &Node) -> bool {
+    wanted_labels(group, address, node).is_none() && wanted_availability(group, node).is_none()
+}
+
+/// True if a node has the labels of its group, and none that the group no longer has.
+#[must_use]
+pub fn has_labels_of(group: &GroupSpec, node: &Node) -> bool {
+    let mut own = node.labels.get(OWN_LABELS).into_iter().flat_map(|names| names.split(','));
+    own.all(|name| group.labels.contains_key(name) || !node.labels.contains_key(name))
+        && group.labels.iter().all(|(name, value)| node.labels.get(name) == Some(value))
+}
+
+/// Returns the labels of a node if they must change: those of its group, and the record of its member.
+fn wanted_labels(group: &GroupSpec, address: &Address, node: &Node) -> Option<BTreeMap<String, String>> {
+    // Set before the node is drained, and removed after it accepts tasks again.
+    let is_marked = match node.availability {
+        Availability::Drain => node.labels.contains_key(NO_TASKS),
+        Availability::Active | Availability::Pause => !group.tasks,
+    };
+    let own_names = Vec::from_iter(group.labels.keys().map(String::as_str)).join(",");
+    let reserved = [
+        (OWN_LABELS, (!group.labels.is_empty()).then_some(own_names.as_str())),
+        (NO_TASKS, is_marked.then_some("true")),
+    ];
+    // Thousands of slots would need as many writes, so their engine labels suffice as long as they are there.
+    let needs_record = (address.slot().is_none() || !node.claims(address)) && !node.is_recorded_as(address);
+    let has_label = |(name, value): &(&str, Option<&str>)| node.labels.get(*name).map(String::as_str) == *value;
+    if !needs_record && reserved.iter().all(has_label) && has_labels_of(group, node) {
+        return None;
+    }
+    let mut labels = BTreeMap::clone(&node.labels);
+    for name in labels.remove(OWN_LABELS).iter().flat_map(|names| names.split(',')) {
+        labels.remove(name);
+    }
+    labels.extend(group.labels.clone());
+    if !group.labels.is_empty() {
+        labels.insert(OWN_LABELS.to_owned(), own_names);
+    }
+    if needs_record {
+        labels.insert(MEMBER_LABEL.to_owned(), address.to_string());
+    }
+    labels.remove(NO_TASKS);
+    labels.extend(is_marked.then(|| (NO_TASKS.to_owned(), "true".to_owned())));
+    (labels != *node.labels).then_some(labels)
+}
+
+/// Returns the availability of a node if Kit controls it and it must change.
+fn wanted_availability(group: &GroupSpec, node: &Node) -> Option<Availability> {
+    let wanted = if group.tasks { Availability::Active } else { Availability::Drain };
+    let is_drained = node.availability == Availability::Drain;
+    (node.labels.contains_key(NO_TASKS) && is_drained == group.tasks).then_some(wanted)
+}
