@@ -59,7 +59,10 @@ impl Hosts {
             _ => None,
         };
         let mut running = Vec::new();
-        for machine in inventory.machines {
+        // During an update, a slot has two machines. Commands reach the new one.
+        let mut machines = inventory.machines;
+        machines.sort_by_key(|machine| std::cmp::Reverse(machine.ownership.generation));
+        for machine in machines {
             let (MachineState::Running, Some(ip)) = (machine.state, machine.ip) else { continue };
             let address = machine.ownership.address;
             let access = match engine.clone() {
@@ -80,6 +83,7 @@ impl Hosts {
             running.push(Host { address, machine: machine.id, ip, is_leader, access });
         }
         running.sort_by(|a, b| a.address.cmp(&b.address));
+        running.dedup_by(|a, b| a.address == b.address);
         Ok(Self { spec, running })
     }
 }

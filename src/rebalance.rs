@@ -14,9 +14,8 @@ use crate::printable::printable_line;
 
 /// Spread the tasks of services over all nodes again
 #[derive(Debug, Args)]
-#[command(
-    after_help = "Docker moves no running task by itself, so a node stays empty after its update or repair. This command
-restarts the services that are spread unevenly, one after another, each within its disruption budget.
+#[command(after_help = "Docker moves no running task by itself, so a node stays empty after its update or repair.
+This restarts the uneven services, one after another, each within its disruption budget.
 
 Examples:
   kitc rebalance --dry-run

@@ -1018,16 +1018,17 @@ fn recover_ends_if_docker_fails_on_most_managers() {
 #[test]
 fn change_that_an_older_controller_cannot_read_is_refused() {
     let cluster = Cluster::applied();
-    let pretend_format = |format: u32| {
+    let pretend_format_of = |member: &str, format: u32| {
         // Only the leader is certain to have written a status.
         let of_leader = std::fs::read_to_string(cluster.path(".kit/sim/demo/members/managers.m1/status.json"));
-        let text = of_leader.expect("a status").replace("managers.m1", "managers.m2");
+        let text = of_leader.expect("a status").replace("managers.m1", member);
         let mut status: Value = serde_json::from_str(&text).expect("JSON");
         (status["state_format"], status["process"]) = (format.into(), std::process::id().into());
-        let directory = cluster.path(".kit/sim/demo/members/managers.m2");
+        let directory = cluster.path(".kit/sim/demo/members").join(member);
         std::fs::create_dir_all(&directory).expect("a directory");
         std::fs::write(directory.join("status.json"), status.to_string()).expect("written");
     };
+    let pretend_format = |format| pretend_format_of("managers.m2", format);
     pretend_format(1);
     let error = error_of(&cluster, &["replace", "workers.1"]);
     assert!(error.contains("the kitc on managers.m2 is too old for this change, which needs format"), "{error}");
@@ -1040,6 +1041,11 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
     assert!(error.contains("too old for the field `start_timeout`, which needs format 6"), "{error}");
     pretend_format(6);
     cluster.ok(&["commit", "slow.kit", "--yes"]);
+
+    // As the leader, managers.m3 would record an update in a format that managers.m2 cannot read.
+    pretend_format_of("managers.m3", 8);
+    let error = error_of(&cluster, &["commit", FILE, "--yes"]);
+    assert!(error.contains("the kitc on managers.m2 is too old for this change, which needs format 8"), "{error}");
 }
 
 #[test]

@@ -44,10 +44,19 @@ impl LastGood {
     /// Returns the same record for exactly `groups`. Those that `is_new` have no last good revision, unless one is stored by name.
     #[must_use]
     pub fn for_groups<'g>(&self, groups: impl Iterator<Item = &'g String>, is_new: impl Fn(&str) -> bool) -> Self {
-        if !self.has_ranges {
-            return self.clone();
+        let revision = |group: &str| self.get(group).filter(|_| !self.has_ranges || !is_new(group)).cloned();
+        let next: Self = groups.map(|group| (group.clone(), revision(group))).collect();
+        if next.has_ranges || self.has_ranges { next } else { self.clone() }
+    }
+
+    /// Returns the record of `groups`, in a form that the same versions of kitc can read. Only [`Self::for_groups`] changes to a newer one,
+    /// in a commit, which checks the versions of the managers.
+    #[must_use]
+    pub fn replaced_by(&self, groups: impl Iterator<Item = (String, Option<RevisionId>)>) -> Self {
+        if self.has_ranges || self.is_empty() {
+            return groups.collect();
         }
-        groups.map(|group| (group.clone(), self.get(group).filter(|_| !is_new(group)).cloned())).collect()
+        Self { entries: groups.filter(|(_, revision)| revision.is_some()).collect(), has_ranges: false }
     }
 
     /// Returns all revisions in it, some of them repeatedly.
@@ -83,13 +92,14 @@ impl LastGood {
 impl FromIterator<(String, Option<RevisionId>)> for LastGood {
     fn from_iter<T: IntoIterator<Item = (String, Option<RevisionId>)>>(groups: T) -> Self {
         let mut entries: BTreeMap<_, _> = groups.into_iter().collect();
-        let has_ranges = entries.values().flatten().count() > MAX_NAMED_GROUPS;
+        let has_ranges = entries.len() > MAX_NAMED_GROUPS;
         let mut previous = None;
         entries.retain(|_, revision| match has_ranges {
             true => std::mem::replace(&mut previous, revision.clone()) != *revision,
             false => revision.is_some(),
         });
-        Self { entries, has_ranges }
+        // An empty record is not stored, and must equal the one that is read.
+        Self { has_ranges: has_ranges && !entries.is_empty(), entries }
     }
 }
 
@@ -156,6 +166,14 @@ mod tests {
         let last_good = with_groups(50).for_groups(names.iter(), |group| group == "tenant0020b");
         assert_eq!(last_good.get("tenant0020b"), None);
         assert_eq!(last_good.get("tenant0021"), Some(&"A".into()));
+    }
+
+    #[test]
+    fn only_a_commit_changes_to_ranges() {
+        let names: Vec<String> = (0..50).map(name).collect();
+        let stored: LastGood = from_value(json!({ "A": names })).unwrap();
+        assert!(!stored.replaced_by(names.iter().map(|name| (name.clone(), Some("B".into())))).has_ranges());
+        assert!(stored.for_groups(names.iter(), |_| false).has_ranges());
     }
 
     #[test]

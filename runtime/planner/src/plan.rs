@@ -510,7 +510,8 @@ impl<'s> Planner<'s> {
         let leaving = input.observed.removed.iter().filter(|it| input.observed.member(it).live().next().is_some());
         let mut groups: BTreeMap<_, _> = leaving.map(|it| (it.group(), state.last_good.get(it.group()))).collect();
         groups.extend(input.spec.groups.values().map(last_good));
-        let last_good = groups.into_iter().map(|(group, revision)| (group.to_owned(), revision.cloned())).collect();
+        let groups = groups.into_iter().map(|(group, revision)| (group.to_owned(), revision.cloned()));
+        let last_good = state.last_good.replaced_by(groups);
         self.next_state.set_last_good(last_good);
     }
 

@@ -16,7 +16,7 @@ const DONE: &str = "health.done";
 /// Timeout of one run.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Pause after a run that failed, and after one that passed. The leader keeps a result for two minutes.
+/// Pause after a run that failed, and between the reports of one that passed. The leader keeps a result for two minutes.
 const RETRY_EVERY: Duration = Duration::from_secs(5);
 const REPEAT_EVERY: Duration = Duration::from_secs(20);
 
@@ -24,7 +24,7 @@ const REPEAT_EVERY: Duration = Duration::from_secs(20);
 const LEADER_TIMEOUT: Duration = Duration::from_secs(300);
 
 impl Machine<'_> {
-    /// Runs the script that the leader sends, and reports each result, until the leader no longer asks for one.
+    /// Runs the script that the leader sends until it passes, and reports the result until the leader no longer asks for one.
     pub(super) async fn report_health(&mut self) {
         let (generation, done) = (self.document.generation, self.paths.document.with_file_name(DONE));
         if !self.document.health || std::fs::read_to_string(&done).is_ok_and(|text| text == generation.to_string()) {
@@ -38,7 +38,9 @@ impl Machine<'_> {
                 Some(HealthAnswer::Run(script)) => {
                     answered = Instant::now();
                     sleep(pause).await;
-                    failure = self.run_health(&script).await.err();
+                    if failure.is_some() {
+                        failure = self.run_health(&script).await.err();
+                    }
                     pause = if failure.is_some() { RETRY_EVERY } else { REPEAT_EVERY };
                 }
                 Some(HealthAnswer::Done) => {

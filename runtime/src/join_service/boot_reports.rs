@@ -35,6 +35,10 @@ impl BootReports {
     pub(crate) fn record(&self, address: &Address, generation: Generation, found: BootReport) -> bool {
         let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         kept.retain(|_, reported| reported.is_valid());
+        let is_successor = |it: &LastReport| it.generation > generation && matches!(it.found, BootReport::Health(..));
+        if kept.get(address).is_some_and(is_successor) {
+            return false;
+        }
         let now = Instant::now();
         let last = kept.remove(address).and_then(|reported| reported.last);
         let is_notable = last.as_ref().is_none_or(|(at, before)| *before != found && at.elapsed() >= LOG_INTERVAL);
@@ -104,6 +108,15 @@ mod tests {
         tokio::time::advance(REPORT_LIFETIME).await;
         assert_eq!(findings.all(), []);
         assert!(findings.record(&address, MADE, found), "the minimum interval is over");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn former_machine_does_not_hide_the_health_of_its_successor() {
+        let (findings, address) = (BootReports::default(), Address::from("workers.1"));
+        let passed = BootReport::Health(Generation(5), None);
+        findings.record(&address, Generation(5), passed.clone());
+        findings.record(&address, MADE, BootReport::Rebalance(MADE));
+        assert_eq!(findings.all(), [(address, passed)]);
     }
 
     #[tokio::test(start_paused = true)]

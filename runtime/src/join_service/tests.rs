@@ -706,3 +706,15 @@ async fn ticket_lasts_ten_minutes_longer_than_the_start_timeout() {
     service.world.wall_ms.store(expiry_ms, Ordering::SeqCst);
     assert!(matches!(service.ask(102, &request("managers.m2", M2, 1)).await, Answer::Granted(_)));
 }
+
+#[tokio::test]
+async fn health_report_needs_the_listed_address_and_one_listing() {
+    let service = TestService::begin().await;
+    let report = request("workers.1", ("workers.1", 4), 1).reporting(BootReport::Health(Generation(4), None));
+    assert_eq!(service.refused(8, &report).await, ("other-address".to_owned(), false));
+    assert_eq!(service.ask(7, &report).await, Answer::Stored);
+    let listings = service.world.listed.load(Ordering::SeqCst);
+    assert_eq!(service.ask(7, &report).await, Answer::Stored);
+    assert_eq!(service.world.listed.load(Ordering::SeqCst), listings);
+    assert_eq!(service.findings.all(), [], "no update waits for it");
+}

@@ -33,6 +33,9 @@ const ROUND_EVERY: Duration = Duration::from_secs(1);
 /// Interval for checking if a token must be rotated.
 const TOKENS_EVERY: Duration = Duration::from_secs(2);
 
+/// Interval for reading the committed revision without a request.
+const SPEC_EVERY: Duration = Duration::from_secs(30);
+
 /// Maximum number of attempts, if other processes change the cluster state at the same time.
 const MAX_WRITES: usize = 3;
 
@@ -74,6 +77,7 @@ pub(crate) struct JoinWorker {
     tokens: Arc<dyn Tokens>,
     /// The specification, with the managers.
     spec: Arc<Spec>,
+    spec_read: Instant,
     /// The same, for the server.
     shared_spec: watch::Sender<Arc<Spec>>,
     specs: Vec<(RevisionId, Arc<Spec>)>,
@@ -82,6 +86,8 @@ pub(crate) struct JoinWorker {
     refusals: Arc<Refusals>,
     boot_reports: BootReports,
     key: Option<TicketKey>,
+    /// The last sender of a report for each slot that a listing has confirmed.
+    listed_senders: BTreeMap<Address, (Generation, IpAddr)>,
 }
 
 impl JoinWorker {
@@ -97,7 +103,21 @@ impl JoinWorker {
         boot_reports: BootReports,
     ) -> Self {
         let (shared_spec, specs) = (watch::Sender::new(Arc::clone(&spec)), Vec::new());
-        Self { own, context, tokens, spec, shared_spec, specs, policy, reporter, refusals, boot_reports, key: None }
+        Self {
+            own,
+            context,
+            tokens,
+            spec,
+            shared_spec,
+            specs,
+            policy,
+            reporter,
+            refusals,
+            boot_reports,
+            key: None,
+            listed_senders: BTreeMap::new(),
+            spec_read: Instant::now(),
+        }
     }
 
     /// Returns the last revision that this worker has read, now and later.
@@ -119,6 +139,7 @@ impl JoinWorker {
                     self.reporter.emit(Level::Warn, "tokens", None, what);
                 }
                 trouble = failed;
+                self.refresh_spec().await;
                 tokens_at = Instant::now() + TOKENS_EVERY;
             }
             match timeout_at(tokens_at, queue.recv()).await {
@@ -311,15 +332,22 @@ impl JoinWorker {
             let members = cluster_state.services.get(join_request.address.group())?;
             Some(members.get(join_request.address.within_group()?)?.ip)
         };
+        let sender = (join_request.generation, queued.from);
         if let Some(BootReport::Health(generation, _)) = queued.request.found {
-            // No listing for these frequent reports. Only the machine that an update waits for is heard.
-            let is_own = generation == join_request.generation && member.is_none_or(|ip| ip == queued.from);
-            return Ok((!is_own).then_some(TicketRejected::OtherAddress));
+            if generation != join_request.generation {
+                return Ok(Some(TicketRejected::OtherAddress));
+            }
+            // These reports are frequent, so only the first one needs a listing.
+            if member == Some(queued.from) || self.listed_senders.get(&join_request.address) == Some(&sender) {
+                return Ok(None);
+            }
         }
         // Machines without a fixed address send these reports too. The provider's listing has their address.
         let needs_listing = match queued.request.found {
             Some(BootReport::Rebalance(generation)) => generation == join_request.generation,
-            Some(BootReport::Stage(generation, _)) => generation == join_request.generation && member.is_none(),
+            Some(BootReport::Stage(generation, _) | BootReport::Health(generation, _)) => {
+                generation == join_request.generation && member.is_none()
+            }
             _ => false,
         };
         if !needs_listing && member.or_else(leaving) != Some(queued.from) {
@@ -344,9 +372,12 @@ impl JoinWorker {
         }
         let Some(seen) = &context.seen else { return Err("cannot list the machines".to_owned()) };
         let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
-        if needs_listing && !inventory.machines_of(&join_request.address).any(|machine| machine.ip == Some(queued.from))
-        {
-            return Ok(Some(TicketRejected::OtherAddress));
+        if needs_listing {
+            let mut machines = inventory.machines_of(&join_request.address);
+            if !machines.any(|machine| machine.ip.is_some_and(|ip| (machine.ownership.generation, ip) == sender)) {
+                return Ok(Some(TicketRejected::OtherAddress));
+            }
+            self.listed_senders.insert(join_request.address.clone(), sender);
         }
         Ok(match (is_listed(inventory, &join_request.address, join_request.generation), inventory.complete) {
             (true, _) => None,
@@ -525,6 +556,20 @@ impl JoinWorker {
             CommitResult::Stale | CommitResult::Unknown(_) => {}
         }
         Ok(())
+    }
+
+    /// Reads the committed revision every [`SPEC_EVERY`], so that a manager that does not lead learns of new managers, too.
+    async fn refresh_spec(&mut self) {
+        if self.spec_read.elapsed() < SPEC_EVERY {
+            return;
+        }
+        self.spec_read = Instant::now();
+        if let Ok(Ok(Some(state))) = timeout(TOKENS_EVERY, self.cluster_state()).await
+            && let Ok(spec) = self.spec_of(&state.value.revision).await
+        {
+            self.shared_spec.send_replace(Arc::clone(&spec));
+            self.spec = spec;
+        }
     }
 
     async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, String> {

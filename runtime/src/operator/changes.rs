@@ -124,10 +124,18 @@ pub(super) fn changes(
                 true => committed.is_some_and(|committed| committed.content_of(address) != spec.content_of(address)),
                 false => Some(&machine.ownership.content) != spec.content_of(address),
             };
-            if machines.iter().any(is_outdated) {
+            if let (Some(surplus), Some(kept)) = (
+                machines.iter().find(|it| is_outdated(it)),
+                machines.iter().find(|it| member.is_none() && !is_outdated(it)),
+            ) {
+                add(address, ChangeKind::Replace, format!("delete machine {}, and keep {}", surplus.id, kept.id));
+            } else if machines.iter().any(is_outdated) {
                 let differs = machine_changes(committed, spec, address);
                 let why = match has_hosts {
                     true => format!("stop Docker, run `setup` and start Docker again: {differs}"),
+                    false if group.max_surge.of(group.count) > 0 => {
+                        format!("replace machine, the new one first: {differs}")
+                    }
                     false => format!("replace machine: {differs}{keeps}"),
                 };
                 add(address, ChangeKind::Replace, why);

@@ -52,6 +52,9 @@ impl Operator {
             let request = next_request(node, availability, services.as_deref().unwrap_or_default(), moving.is_some());
             let pending = if services.is_none() && node.availability != availability {
                 "the tasks of services are not known".to_owned()
+            } else if moving.is_some() && view.cluster_state.as_ref().is_some_and(|state| state.value.guard.moving) {
+                // The controller would take the move back.
+                "it waits for an update that moves services".to_owned()
             } else if let Some(action) = request {
                 let call = self.call(address, action);
                 let sent = timeout(self.time_limit(), reached.context.swarm.send(&call, &|| Ok(()))).await;

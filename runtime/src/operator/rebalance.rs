@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit_model::{DrainHazard, ServiceChange, SwarmService, SwarmView, Workload};
+use kit_model::{Availability, DrainHazard, NodeId, ServiceChange, SwarmService, SwarmView, Workload};
 use kit_planner::{RebalanceObstacle, ServiceHealth, service_health, uneven_services};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -44,8 +44,12 @@ impl Operator {
         loop {
             let swarm = self.settled_swarm().await?;
             let services = health_in(&swarm);
-            // An earlier run was interrupted.
-            let is_left = |it: &&SwarmService| it.leaving.as_ref().is_some_and(BTreeSet::is_empty) && !is_paused(it);
+            // An earlier run was interrupted, or a drain that is no longer needed.
+            let is_emptied =
+                |id: &NodeId| swarm.nodes.iter().any(|it| it.id == *id && it.availability == Availability::Pause);
+            let is_left = |it: &&SwarmService| {
+                it.leaving.as_ref().is_some_and(|nodes| !nodes.iter().any(is_emptied)) && !is_paused(it)
+            };
             if let Some(service) = services.iter().map(|health| health.service).find(is_left).filter(|_| !is_dry_run) {
                 self.finish_restart(&service.name, time_limit).await?;
                 continue;
@@ -99,14 +103,25 @@ impl Operator {
         let (mut has_begun, mut progress) = (false, (begun, Vec::new()));
         loop {
             sleep(self.backend.poll_interval()).await;
-            let swarm = self.view(None).await?.swarm.unwrap_or_default();
+            let swarm = self.view(None).await.ok().and_then(|view| view.swarm.ok()).unwrap_or_default();
+            let is_known = matches!(swarm.workload, Workload::Services(_));
             let services = health_in(&swarm);
             let failed = |why: String| {
                 let error = OperatorError::new(codes::NOT_CONVERGED, why);
-                error.with_help(format!("`docker service ps --no-trunc {name}` on a manager shows its tasks"))
+                error.with_help(format!(
+                    "`docker service ps --no-trunc {name}` on a manager shows its tasks; \
+                     once they run, `kitc rebalance` restores its update settings"
+                ))
             };
             let Some(health) = services.iter().find(|health| health.service.name == name) else {
-                return Err(failed(format!("cannot read service {name} any more")));
+                match () {
+                    // Its owner has removed it.
+                    () if is_known => return Ok(()),
+                    () if progress.0.elapsed() < time_limit => continue,
+                    () => {
+                        return Err(failed(format!("cannot read the Swarm's services for {} s", time_limit.as_secs())));
+                    }
+                }
             };
             let service = health.service;
             has_begun |= service.is_updating || begun.elapsed() >= UPDATE_BEGINS_WITHIN;

@@ -257,7 +257,13 @@ impl Operator {
             && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
         let outlook = outlook_of(view, spec.filter(|_| !destroyed));
         let mut conditions = Conditions::new();
-        let unmanaged_nodes = || view.swarm.iter().flat_map(|swarm| &swarm.nodes).filter(|node| node.address.is_none());
+        // The node of a terminated machine has no proven slot while the Swarm still reports it as ready.
+        let is_former = |node: &kit_model::Node| {
+            let claimed = node.claim.as_ref().map(|claim| &claim.address).filter(|address| address.slot().is_some());
+            claimed.zip(cluster_state).is_some_and(|(address, state)| state.intent(address).is_some())
+        };
+        let nodes = || view.swarm.iter().flat_map(|swarm| &swarm.nodes);
+        let unmanaged_nodes = || nodes().filter(|node| node.address.is_none() && !is_former(node));
         for blocked in &outlook.conditions {
             conditions.entry(blocked.address.clone()).or_default().push(ConditionReport::from(blocked));
         }
@@ -609,7 +615,10 @@ impl<'a> ReportInput<'a> {
         };
         if let Ok(inventory) = &view.inventory {
             let details = |id: &str| inventory.details.get(id).cloned().unwrap_or_default();
-            for machine in &inventory.machines {
+            // Of two machines of a slot, the row describes the last one.
+            let mut machines: Vec<_> = inventory.machines.iter().collect();
+            machines.sort_by_key(|machine| machine.ownership.generation);
+            for machine in machines {
                 let address = &machine.ownership.address;
                 if machine.state.is_terminal() {
                     input.terminated.insert(address);

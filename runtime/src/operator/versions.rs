@@ -5,7 +5,7 @@ use std::path::Path;
 
 use futures_util::future::join_all;
 use kit_graph::Graph;
-use kit_model::{Address, ClusterState, Spec};
+use kit_model::{Address, Approval, ClusterState, Spec};
 use serde::Deserialize;
 use tokio::time::timeout;
 
@@ -29,19 +29,29 @@ pub(super) struct NeededFormat {
     format: u32,
     /// Field of the graph that needs it. None if the cluster state does.
     field: Option<&'static str>,
+    /// True if the change may start an update. A leader then writes its own newest format, so all managers must read the same.
+    may_update: bool,
 }
 
 impl NeededFormat {
     /// Format of the first version whose controllers wait for services.
-    pub(super) const SERVICE_BUDGETS: Self = Self { format: 7, field: None };
+    pub(super) const SERVICE_BUDGETS: Self = Self { format: 7, field: None, may_update: false };
 
     /// Returns what the change from `before` to `after` needs, with the new revision `graph`. None if it needs nothing new: a pause or a
     /// destruction must work with any version.
     pub(super) fn for_change(before: &ClusterState, after: &ClusterState, graph: Option<&Graph>) -> Option<Self> {
         let format = after.format.max(after.needed_format());
-        let of_state = (format > before.format).then_some(Self { format, field: None });
-        let of_graph = graph.and_then(kit_model::newest_field).map(|(name, format)| Self { format, field: Some(name) });
-        of_state.max(of_graph)
+        let of_state = (format > before.format).then_some(Self { format, field: None, may_update: false });
+        let of_graph = graph.and_then(kit_model::newest_field).map(|(name, format)| Self {
+            format,
+            field: Some(name),
+            may_update: false,
+        });
+        let replaces_slot = |it: &Approval| matches!(it, Approval::Replace { address, .. } if address.slot().is_some());
+        let may_update =
+            after.revision != before.revision || after.approvals.difference(&before.approvals).any(replaces_slot);
+        let of_update = may_update.then_some(Self { format: 0, field: None, may_update });
+        of_state.max(of_graph).max(of_update).map(|needed| Self { may_update, ..needed })
     }
 }
 
@@ -58,6 +68,9 @@ impl Operator {
     ) -> Result<Vec<Address>, OperatorError> {
         let (Some(needed), Some(managers)) = (needed, committed.manager_group()) else { return Ok(Vec::new()) };
         let formats = join_all(managers.members.iter().map(|member| self.newest_format_of(member))).await;
+        let newest =
+            formats.iter().flatten().copied().max().filter(|newest| needed.may_update && *newest > needed.format);
+        let needed = newest.map_or(needed, |format| NeededFormat { format, field: None, ..needed });
         let (mut old, mut unknown) = (Vec::new(), Vec::new());
         for (member, format) in managers.members.iter().zip(formats) {
             match format {

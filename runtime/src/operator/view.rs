@@ -64,7 +64,20 @@ impl ClusterView {
     #[must_use]
     pub fn warnings(&self, spec: &Spec) -> Vec<String> {
         let of_services = self.swarm.iter().flat_map(super::swarm_services::service_warnings);
-        self.overlay_warnings(spec).into_iter().chain(self.drain_warning(spec)).chain(of_services).collect()
+        let own = self.drain_warning(spec).into_iter().chain(self.restore_warning());
+        self.overlay_warnings(spec).into_iter().chain(own).chain(of_services).collect()
+    }
+
+    /// Returns a warning if a service has temporary settings that no controller will take back.
+    fn restore_warning(&self) -> Option<String> {
+        let kit_model::Workload::Services(services) = &self.swarm.as_ref().ok()?.workload else { return None };
+        let service = services.iter().find(|service| service.leaving.is_some())?;
+        (!self.cluster_state.as_ref()?.value.guard.moving).then(|| {
+            format!(
+                "service {} has temporary settings from `kitc drain` or `kitc rebalance`; if that has ended early, run it again",
+                service.name
+            )
+        })
     }
 
     /// Returns a warning if operators have drained all nodes that `spec` keeps.

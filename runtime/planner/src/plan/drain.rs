@@ -101,10 +101,11 @@ impl<'s> Planner<'s> {
         if left_ms == 0 {
             return Err(self.stop_disruptions(address, first.failed_move()));
         }
+        // `kitc drain` may have begun the move.
+        self.next_state.set_moving(true);
         for service in moving.iter().map(|health| health.service).filter(|service| !service.is_leaving(&node.id)) {
             // Kit's settings would replace those of a rollout that the service's owner has started.
             if !service.is_updating || service.leaving.is_some() {
-                self.next_state.set_moving(true);
                 let action = service.action(ServiceChange::LeaveNode(node.id.clone()));
                 self.change_service(&service.address(), action, format!("it leaves {address} before the drain"));
             }
@@ -161,12 +162,13 @@ impl<'s> Planner<'s> {
             let Some(nodes) = service.leaving.as_ref().filter(|nodes| !nodes.is_empty()) else { continue };
             is_restored = false;
             if !nodes.iter().any(|node| self.waits_for_move(node)) {
-                let why = "its tasks no longer have to move".to_owned();
+                let why = "Kit no longer moves its tasks".to_owned();
                 self.change_service(&service.address(), service.action(ServiceChange::Restore), why);
             }
         }
         let is_changing = self.steps.iter().any(|step| matches!(step.action, Action::ChangeService { .. }));
-        if is_restored && !is_changing && input.settle_left_ms() == 0 {
+        let is_waiting = self.blocked.iter().any(|it| matches!(it.reason, Condition::MovingTasks { .. }));
+        if is_restored && !is_changing && !is_waiting && input.settle_left_ms() == 0 {
             self.next_state.set_moving(false);
         }
     }

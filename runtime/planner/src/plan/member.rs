@@ -598,6 +598,9 @@ impl<'s> Planner<'s> {
             // Only the operation can take back a drain that arrives late.
             return Err(Condition::WaveCancelled { left_ms });
         }
+        if it.member.is_none() && operation.kind == OperationKind::Remove {
+            self.check_nodes_noticed(it.group, |claimed| claimed == address)?;
+        }
         // A new machine has Kit's engine labels. A node without them may be that of the former machine, which is not reported as down yet.
         let may_be_former = operation.request_hash.is_some() && node.is_some_and(|node| !node.claims(address));
         let must_stabilize = operation.kind == OperationKind::Update

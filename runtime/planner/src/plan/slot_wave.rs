@@ -24,6 +24,8 @@ struct WaveSlot<'s> {
     it: MemberContext<'s>,
     former: Option<&'s Machine>,
     successor: Option<&'s Machine>,
+    /// True if the provider is about to end its former machine.
+    is_ending: bool,
 }
 
 /// State of a successor in [`WaveStage::Surge`], other than a wait.
@@ -129,14 +131,15 @@ impl<'s> Planner<'s> {
             let it = MemberContext::new(input, group, &address);
             let is_former = |machine: &&Machine| machine.ownership.generation < wave.generation;
             let former = it.observed.live().filter(is_former).max_by_key(|it| it.ownership.generation);
-            WaveSlot { former, successor: it.observed.live().find(|it| !is_former(it)), it }
+            let is_ending = former.is_some_and(|former| input.inventory.ending.contains(&former.id));
+            WaveSlot { former, is_ending, successor: it.observed.live().find(|it| !is_former(it)), it }
         };
         let state = self.next_state.state();
         let slots: Vec<WaveSlot<'s>> = wave.addresses().filter(|it| state.wave_of(it).is_some()).map(slot).collect();
         let reported = self.blocked.len();
         let result = match wave.stage {
             Some(WaveStage::Terminate) => self.finish_wave(group, wave, &slots),
-            _ if self.repair_wave_slots(&slots) => Ok(()),
+            _ if self.repair_wave_slots(&slots) || self.drain_ending(&slots) => Ok(()),
             Some(WaveStage::Cancel) | None => self.cancel_wave(wave, &slots),
             _ if self.must_cancel(group, wave, &slots) => {
                 self.next_state.set_stage(&wave.group, WaveStage::Cancel);
@@ -159,6 +162,35 @@ impl<'s> Planner<'s> {
             }
         }
         has_changed
+    }
+
+    /// Drains the former machines that the provider is about to end, in any stage and without a budget. Returns true if it has sent that.
+    fn drain_ending(&mut self, slots: &[WaveSlot<'s>]) -> bool {
+        let planned = self.steps.len();
+        for slot in slots.iter().filter(|slot| slot.is_ending) {
+            let takes_tasks = |node: &&Node| node.state == NodeState::Ready && node.availability != Availability::Drain;
+            if let Some(node) = slot.former_node().filter(takes_tasks) {
+                let result = self.drain(&slot.it.address, node, slot.it.group.drain_ms);
+                self.report(&slot.it.address, result.map(drop));
+            }
+        }
+        self.steps.len() > planned
+    }
+
+    /// Checks that the Swarm has noticed the end of the terminated machines of these slots. Until then, their nodes have no proven slot.
+    pub(super) fn check_nodes_noticed(&self, group: &GroupSpec, is_own: impl Fn(&Address) -> bool) -> StepResult {
+        let input = self.input;
+        let unproven = input.swarm.nodes.iter().filter(|node| node.address.is_none() && node.state == NodeState::Ready);
+        for (node, claim) in unproven.filter_map(|node| Some((node, node.claim.as_ref()?))) {
+            // Any node can make this claim, so the wait is limited.
+            let limit_ms = group.drain_ms.saturating_add(group.service_timeout_ms);
+            if is_own(&claim.address)
+                && input.timer(limit_ms, input.reconcile_state.operation_for(&claim.address, input.now)) > 0
+            {
+                return Err(Condition::NodeStillReady { node: node.id.clone() });
+            }
+        }
+        Ok(())
     }
 
     fn must_cancel(&self, group: &GroupSpec, wave: &Batch, slots: &[WaveSlot<'s>]) -> bool {
@@ -243,6 +275,7 @@ impl<'s> Planner<'s> {
                     return Ok(Successor::Requested);
                 }
                 input.check_stable(&it.address)?;
+                self.check_registered(it, machine)?;
                 Ok(self.health_failure(it, machine, &wave.revision)?.map_or(Successor::Ready, Successor::Failed))
             }
             (MachineState::Running, Some(node)) if node.is_unknown() => {
@@ -291,7 +324,7 @@ impl<'s> Planner<'s> {
             self.next_state.set_stage(&wave.group, WaveStage::Cancel);
             return Err(Condition::CannotReproduce);
         };
-        self.send_creation(address, request, "the successor comes before the old machine goes".to_owned())?;
+        self.send_creation(address, request, "it replaces an outdated machine, which runs until then".to_owned())?;
         Ok(Successor::Requested)
     }
 
@@ -401,6 +434,7 @@ impl<'s> Planner<'s> {
         if !is_finished {
             return Ok(());
         }
+        self.check_nodes_noticed(group, |address| input.state.wave_of(address) == Some(wave))?;
         for (it, machine) in slots.iter().filter_map(|slot| Some((&slot.it, slot.successor?))) {
             input.check_stable(&it.address)?;
             self.check_registered(it, machine)?;
@@ -446,7 +480,7 @@ impl<'s> Planner<'s> {
             return Err(Condition::PartialListing);
         }
         let mut is_restored = true;
-        for slot in slots {
+        for slot in slots.iter().filter(|slot| !slot.is_ending) {
             let node = slot.former.and_then(|former| slot.it.observed.node_of(former));
             if let Some(node) = node.filter(|node| node.availability != Availability::Active) {
                 let why = "its update is cancelled, so it takes tasks again";

@@ -105,6 +105,10 @@ impl<'s> Planner<'s> {
             // A task may have found its place only because the slot had a second node.
             self.check_tasks_moved(address, node, it.group, true)?;
         }
-        self.mark_and_terminate(it, surplus, &format!("its slot keeps machine {}", kept.id))
+        self.mark_and_terminate(
+            it,
+            surplus,
+            &format!("machine {} is not needed, because {} stays", surplus.id, kept.id),
+        )
     }
 }
