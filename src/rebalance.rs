@@ -19,8 +19,7 @@ This restarts the uneven services, one after another, each within its disruption
 
 Examples:
   kitc rebalance --dry-run
-  kitc rebalance"
-)]
+  kitc rebalance")]
 pub(crate) struct Rebalance {
     /// Only show which services would be restarted
     #[arg(long)]

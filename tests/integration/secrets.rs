@@ -388,7 +388,7 @@ fn clusters_store_no_secrets() {
     // A changed secret changes the revision and replaces machines.
     let planned = project.ok(&["plan", "demo.kit", "--set", &token(2)]);
     assert!(planned.contains("Changed values:\n  token            secret changed\n"), "{planned}");
-    assert!(planned.contains("workers.1        replace machine: a secret changed"), "{planned}");
+    assert!(planned.contains("workers.1        replace machine, the new one first: a secret changed"), "{planned}");
     // With a snapshot, secrets are unknown and stay unchanged.
     let snapshot = project.write_secret("snapshot.json", "{}");
     let planned = project.ok(&["plan", "demo.kit", "--set", &token(1), "--metadata", &snapshot]);

@@ -60,6 +60,7 @@ until_ok() { # SECONDS COMMAND... : poll
 }
 
 machine() { echo "kit-$(cut -c1-13 <<<"$uid" | tr -d -)-managers.$1"; }
+worker() { docker ps -q --no-trunc --filter "label=kit.uid=$uid" --filter label=kit.address=workers.1 | grep .; }
 on() { local m=$1; shift; docker exec "$(machine "$m")" "$@"; }
 every() { docker ps -q --filter "label=kit.uid=$uid" --filter label=kit.address; }
 # A manager without a leader answers after 20 s, so the request is cancelled and repeated.

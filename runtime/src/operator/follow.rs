@@ -147,8 +147,9 @@ impl Operator {
         }
         let (group, stopped) =
             cluster_state.stopped_updates.iter().find(|(_, stopped)| stopped.revision == cluster_state.revision)?;
+        let why = if stopped.why.is_empty() { String::new() } else { format!(": {}", self.translate(&stopped.why)) };
         Some(
-            error(format!("the update of {group} stopped because {} failed", stopped.because))
+            error(format!("the update of {group} stopped because {} failed{why}", stopped.because))
                 .with_help("`kitc rollback` restores the previous revision; `kitc resume` tries again"),
         )
     }

@@ -3,7 +3,9 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use kit_model::{Availability, DrainHazard, NodeId, ServiceChange, SwarmService, SwarmView, Workload};
+use kit_model::{
+    Availability, ClusterState, DrainHazard, NodeId, ServiceChange, SwarmService, SwarmView, Versioned, Workload,
+};
 use kit_planner::{RebalanceObstacle, ServiceHealth, service_health, uneven_services};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -15,6 +17,9 @@ use crate::error::OperatorError;
 
 /// Time in which Docker reports that it has begun an update.
 const UPDATE_BEGINS_WITHIN: Duration = Duration::from_secs(10);
+
+/// Time in which Kit ends the last operation of an update, after `kitc status` has become Healthy.
+const SETTLES_WITHIN: Duration = Duration::from_secs(60);
 
 /// Progress of [`Operator::rebalance`] for one service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +84,13 @@ impl Operator {
 
     /// Returns the Swarm with its tasks, unless Kit is changing nodes.
     async fn settled_swarm(&self) -> Result<SwarmView, OperatorError> {
-        let view = self.view(None).await?;
+        let (begun, mut view) = (Instant::now(), self.view(None).await?);
+        let is_busy =
+            |state: &Versioned<ClusterState>| !state.value.operations.is_empty() || !state.value.batches.is_empty();
+        while view.cluster_state.as_ref().is_some_and(is_busy) && begun.elapsed() < SETTLES_WITHIN {
+            sleep(self.backend.poll_interval()).await;
+            view = self.view(None).await?;
+        }
         let state = &view.cluster_state.as_ref().ok_or_else(|| self.not_formed())?.value;
         let later = |why: String| {
             let error = OperatorError::new(codes::CHANGE_REFUSED, format!("cannot rebalance now: {why}"));

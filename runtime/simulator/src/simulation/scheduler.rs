@@ -44,7 +44,7 @@ pub(super) struct Scheduler {
     drained: BTreeSet<NodeId>,
     /// Last time at which something other than Kit may have stopped a task, or delayed a request.
     disturbed_ms: Option<u64>,
-    /// What each node offers, as long as it stays the same.
+    /// Offer of each node, for as long as the node stays the same.
     offers: BTreeMap<NodeId, Offer>,
     /// [`kit_sim::SimCloud::changes`] at the last tick, and the time until which no task changes unless that does.
     idle: (u64, u64),

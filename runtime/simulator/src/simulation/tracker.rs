@@ -331,6 +331,9 @@ impl Simulation {
 
     /// Records if a member serves: then its machine did not fail, and earlier requests had an effect.
     fn note_service(&mut self, address: &Address, serves: bool) {
+        if !serves && self.history.creations.contains_key(address) && self.has_ready_successor(address) {
+            self.history.creations.remove(address);
+        }
         if serves {
             self.history.creations.remove(address);
             if self.history.repeats.get(address).is_some_and(|repeat| repeat.was_down) {
@@ -339,6 +342,13 @@ impl Simulation {
         } else if let Some(repeat) = self.history.repeats.get_mut(address) {
             repeat.was_down = true;
         }
+    }
+
+    /// True if the newer one of two machines of a slot has a healthy node.
+    fn has_ready_successor(&self, address: &Address) -> bool {
+        let live = || self.cloud.live_machines_at(address);
+        let newest = live().max_by_key(|machine| machine.ownership.generation).filter(|_| live().nth(1).is_some());
+        newest.and_then(|machine| self.cloud.node_of_machine(machine)).is_some_and(|node| node.healthy)
     }
 
     /// Records that Kit disrupts a manager.
