@@ -393,6 +393,9 @@ impl Simulation {
                 .retain(|address, disruption| *address != sent.call.address || !is_void(disruption));
         }
         let late_ms = at_ms.saturating_sub(sent.at_ms);
+        if late_ms >= self.policy.lease_ms && matches!(sent.call.action, Action::SetAvailability { .. }) {
+            self.scheduler.note_late_drain(at_ms);
+        }
         self.check_invariants(history::Event::Executed { sent: &sent, outcome: &outcome, late_ms, was_ready });
         let Actor::Controller { member, .. } = sent.by else { return self.note_answer(&sent.call, outcome) };
         let (answer_ms, outcome) = match (lost, outcome) {

@@ -124,6 +124,11 @@ impl Scheduler {
         self.services.is_empty()
     }
 
+    /// Records a drain that arrives late. It also stops the tasks that have come to its node since it was planned.
+    pub(super) const fn note_late_drain(&mut self, at_ms: u64) {
+        self.disturbed_ms = Some(at_ms);
+    }
+
     /// Adds the tasks to a list of nodes, if the observer has asked for them.
     pub(super) fn add_tasks(&self, swarm: &mut SwarmView, reads_tasks: bool) {
         if !self.is_empty() {
