@@ -506,9 +506,12 @@ impl<'s> Planner<'s> {
 
     /// Checks that a slot with a vote is in no wave that will be cancelled for it. Only that wave waits for its late requests.
     pub(super) fn check_wave_is_final(&self, address: &Address) -> StepResult {
-        match self.input.state.wave_of(address).filter(|wave| wave.stage != Some(WaveStage::Terminate)) {
-            Some(_) => Err(Condition::WaveCancelled { left_ms: self.input.settle_left_ms() }),
-            None => Ok(()),
+        let (input, left_ms) = (self.input, self.input.settle_left_ms());
+        let is_settled = left_ms == 0 && !input.reconcile_state.is_unconfirmed(address);
+        match input.state.wave_of(address).and_then(|wave| wave.stage) {
+            None | Some(WaveStage::Terminate) => Ok(()),
+            Some(WaveStage::Cancel) if is_settled => Ok(()),
+            Some(_) => Err(Condition::WaveCancelled { left_ms }),
         }
     }
 
