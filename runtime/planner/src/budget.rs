@@ -179,8 +179,13 @@ impl<'a> ServiceHealth<'a> {
     ///
     /// One node alone may always be drained if nothing is lost, even with more tasks than the budget: Kit cannot move a part of them.
     pub(crate) fn allows(&self, node: &Node, wave: &[&Node], lost: u32) -> bool {
-        let own = self.tasks_on(&node.id);
-        let taken: u32 = wave.iter().map(|other| self.tasks_on(&other.id)).sum();
+        // A node that has just become ready may get its global task before the drain arrives.
+        let is_due = |node: &Node| self.service.mode == ServiceMode::Global && self.service.fits(&node.id);
+        let at_stake = |node: &Node| {
+            self.tasks_on(&node.id).max(u32::from(is_due(node) && node.availability == Availability::Active))
+        };
+        let own = at_stake(node);
+        let taken: u32 = wave.iter().map(|other| at_stake(other)).sum();
         if own > 0 && lost + taken > 0 && lost + taken + own > self.budget() {
             return false;
         }

@@ -180,6 +180,12 @@ impl<'s> Planner<'s> {
         {
             return Err(Condition::AnotherDisrupted { address: address.clone() });
         }
+        // The node of a terminated worker has no proven slot for some seconds, and its demotion counts too.
+        let is_demoted =
+            |node: &&Node| node.address.is_none() && node.manager.is_some() && node.role == NodeRole::Worker;
+        if let Some(node) = input.swarm.nodes.iter().find(is_demoted) {
+            return Err(Condition::Demoting { node: node.id.clone() });
+        }
         let managers = input.spec.manager_group().into_iter().flat_map(|group| &group.members);
         // A manager that the revision removes again may have got its vote back a moment ago.
         let removed = self.other_operations(&it.address).map(|(other, _)| other);

@@ -301,8 +301,9 @@ impl<'s> Planner<'s> {
         let operation = self.input.state.operations.get(&it.address);
         let is_terminating = operation
             .is_some_and(|operation| live.iter().any(|machine| operation.pending_termination.contains(&machine.id)));
+        let runs = live.iter().any(|machine| machine.state == MachineState::Running);
         if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown())
-            && !is_terminating
+            && (runs || !is_terminating)
         {
             // After an election its tasks may still run.
             return Err(Condition::NodeUnknown { node: node.id.clone() });

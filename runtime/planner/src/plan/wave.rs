@@ -57,9 +57,10 @@ impl<'s> PlanInput<'s> {
         }
     }
 
-    /// Checks that no task without a place is about to get one on a node that has just come to fit it. It would pass for broken, and be excused.
+    /// Checks that no task without a place is about to get one on a node that has just come to fit it. It would pass for broken, or
+    /// arrive on `node` just before the drain.
     fn check_placement_is_final(&self, node: &Node, services: &[ServiceHealth<'_>]) -> StepResult {
-        for health in services.iter().filter(|health| health.is_guarded() && health.tasks_on(&node.id) > 0) {
+        for health in services.iter().filter(|health| health.is_guarded() && health.service.fits(&node.id)) {
             let placeable_ms = self.reconcile_state.placeable_for(&health.service.name, self.now);
             if placeable_ms.is_some_and(|ms| self.timer(self.policy.stable_ms, ms) > 0) {
                 return Err(Condition::ServiceBudget { shortage: health.shortage(), budget: health.budget() });

@@ -105,6 +105,8 @@ fn check_drained(input: &CheckInput<'_>, sent: &SentCall, machine: &MachineId) -
     match &input.history.tasks {
         // The only manager is not drained.
         Some(_) if input.history.is_approved(&Approval::Outage(address.clone())) => return Ok(()),
+        // Neither is a node that Kit cannot attribute to the member, and whose state an operator has given up.
+        Some(_) if input.history.is_approved(&Approval::Rejoin(address.clone())) => return Ok(()),
         Some(tasks) => node.tasks = tasks.get(&node.id).copied().unwrap_or(0),
         // Without services, the tasks of the simulated cloud only make the drains of workers last.
         None if is_manager || node.votes => return Ok(()),

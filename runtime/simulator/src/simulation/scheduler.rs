@@ -320,11 +320,10 @@ impl Simulation {
         }
         let is_disturbed = self.scheduler.disturbed_ms.is_some_and(|since_ms| at_ms < since_ms + MAX_UNNOTICED_MS);
         self.scheduler.drained = drained().map(|host| host.listed.id.clone()).collect();
-        let planned_ms = at_ms.saturating_sub(self.policy.lease_ms);
         let mut violations = Vec::new();
         for service in &mut self.scheduler.services {
             violations.extend(service.check_no_gap(&new, hosts, at_ms).err().filter(|_| !is_disturbed));
-            violations.extend(service.take_tasks(&new, hosts, planned_ms, is_disturbed).err());
+            violations.extend(service.take_tasks(&new, hosts, is_disturbed).err());
         }
         for what in violations {
             self.check_invariants(Event::BudgetExceeded(&what));
@@ -423,21 +422,10 @@ impl RunningService {
     }
 
     /// Records the tasks that the drains of `new` take, and checks that they fit the budget.
-    fn take_tasks(
-        &mut self,
-        new: &[&Host],
-        hosts: &BTreeMap<NodeId, Host>,
-        planned_ms: u64,
-        is_disturbed: bool,
-    ) -> Result<(), String> {
+    fn take_tasks(&mut self, new: &[&Host], hosts: &BTreeMap<NodeId, Host>, is_disturbed: bool) -> Result<(), String> {
         let is_running = |task: &&SimTask| task.state == TaskState::Running;
-        // A node that has just become ready gets its global tasks after the plan of its drain.
-        let is_known = |task: &&SimTask| {
-            matches!(task.slot, Slot::Replica(_)) || task.due_ms.saturating_sub(self.settings.start_ms) <= planned_ms
-        };
-        let running_on = |node: &NodeId| {
-            count(self.tasks.iter().filter(is_running).filter(is_known).filter(|task| task.node.as_ref() == Some(node)))
-        };
+        let running_on =
+            |node: &NodeId| count(self.tasks.iter().filter(is_running).filter(|task| task.node.as_ref() == Some(node)));
         // A global service loses nothing by a task that starts on another node.
         let is_replaced = |task: &SimTask| self.tasks.iter().filter(is_running).any(|other| other.slot == task.slot);
         let is_lost = |task: &&SimTask| {

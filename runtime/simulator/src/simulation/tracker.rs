@@ -225,7 +225,10 @@ impl Simulation {
             let is_untagged = |voter: &SimNode| cloud.volumes_at(&voter.address).any(|volume| !volume.formed);
             let has_quorum = has_quorum
                 && (healthy > voters.len() / 2 || !voters.iter().any(|voter| is_untagged(voter) || is_removed(voter)));
-            let with_machine = voters.iter().filter(|voter| cloud.live_machines_at(&voter.address).next().is_some());
+            // A new machine without its volume has no vote, and no listing may show it yet.
+            let has_state =
+                |voter: &&SimNode| cloud.live_machines_at(&voter.address).any(|it| cloud.has_own_volume(it));
+            let with_machine = voters.iter().filter(has_state);
             if with_machine.count() <= voters.len() / 2 && !history.has_hosts {
                 history.majority_terminated_ms = Some(at_ms);
             }
