@@ -205,6 +205,11 @@ impl Simulate {
             source.stack = crate::compose::read_stack(path)?;
             source.command.push_str(&format!(" --stack {}", shell_word(&path.to_string_lossy())));
         }
+        let mut kinds = self.schedule.0.iter().map(|fault| fault.kind).chain(self.kinds());
+        if !self.failing_service.is_empty() && !kinds.any(|kind| kind == FaultKind::Update) {
+            let why = "--failing-service has no effect without an update: add --update 10s";
+            return Err(Failure::wrong_usage(codes::NOT_SIMULATED, why.to_owned()));
+        }
         for name in &self.failing_service {
             let Some(service) = source.stack.iter_mut().find(|service| service.name == *name) else {
                 return Err(Failure::wrong_usage(

@@ -299,8 +299,9 @@ impl<'s> Planner<'s> {
 
     fn terminate_removed(&mut self, it: &MemberContext<'s>, live: &[&Machine]) -> StepResult {
         let operation = self.input.state.operations.get(&it.address);
-        let is_terminating = operation
-            .is_some_and(|operation| live.iter().any(|machine| operation.pending_termination.contains(&machine.id)));
+        // Of two machines of a slot, one may have been given up before the removal.
+        let is_pending = |machine: &&Machine| operation.is_some_and(|it| it.pending_termination.contains(&machine.id));
+        let is_terminating = live.iter().all(is_pending);
         let runs = live.iter().any(|machine| machine.state == MachineState::Running);
         if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown())
             && (runs || !is_terminating)
@@ -317,8 +318,8 @@ impl<'s> Planner<'s> {
         for node in it.observed.nodes.iter().filter(|node| node.state == NodeState::Ready) {
             if !is_terminating {
                 self.check_not_stopped()?;
-                self.input.services()?;
             }
+            self.input.services()?;
             // An empty node would get the tasks of the others.
             if node.running_tasks > 0 || (self.input.swarm.workload.has_services() && !is_terminating) {
                 if !is_draining && !is_terminating && node.availability != Availability::Drain {
