@@ -19,6 +19,7 @@ use nix::sys::time::TimeValLike as _;
 
 mod inputs;
 mod linear_fit;
+mod simulated_times;
 mod slowdown;
 
 use slowdown::{Slowdown, slowdown};
@@ -158,10 +159,8 @@ fn figures(directory: &Path) -> std::io::Result<Vec<Figure>> {
     };
     let generated = file("generated.kit", &inputs::generated_members(10_000))?;
     let literal = file("literal.kit", &inputs::literal_members(5_000))?;
-    // The subnet of the example has room for 4,093 machines.
     let biggest = biggest_example()?;
-    let example = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/swarm-sim.kit"))?;
-    let wide = file("wide.kit", &example.replace("172.31.16.0/20", "172.31.0.0/16"))?;
+    let wide = wide_example(directory)?;
     let state = directory.join("state").to_string_lossy().into_owned();
     let kitc = env!("CARGO_BIN_EXE_kitc");
     let planner = planner().map_err(std::io::Error::other)?;
@@ -244,6 +243,14 @@ fn figures(directory: &Path) -> std::io::Result<Vec<Figure>> {
             Limits::default(),
         ),
     ])
+}
+
+/// Writes the simulated example with a larger subnet, and returns its path. Its own has room for 4,093 machines.
+fn wide_example(directory: &Path) -> std::io::Result<String> {
+    let example = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/swarm-sim.kit"))?;
+    let path = directory.join("wide.kit");
+    std::fs::write(&path, example.replace("172.31.16.0/20", "172.31.0.0/16"))?;
+    Ok(path.to_string_lossy().into_owned())
 }
 
 /// Returns the path of the largest example, relative to the repository.
@@ -354,6 +361,7 @@ fn measure_all(wanted: String) -> ExitCode {
             }
         }
     }
+    good &= simulated_times::measure(&wide_example(directory.path()).expect("the input is written"), &wanted);
     let size_name = "CPU time of `check` over the file size";
     if size_name.contains(&wanted) {
         match over_size(directory.path()) {

@@ -31,6 +31,8 @@ struct ComposeFile {
 struct Service {
     deploy: Option<Deploy>,
     healthcheck: Option<Healthcheck>,
+    /// Labels of its containers.
+    labels: Value,
 }
 
 #[derive(Default, Deserialize)]
@@ -84,6 +86,8 @@ enum StackError {
 enum ServiceError {
     #[error("`deploy` has no key {0:?}")]
     UnknownKey(String),
+    #[error("{0} has no effect as a label of containers: move it from `labels` to `deploy.labels`")]
+    ContainerLabel(&'static str),
     #[error("the variable {0} is not set")]
     UnsetVariable(String),
     #[error("{field} is {value:?}: expected {expected}")]
@@ -114,11 +118,15 @@ fn parse_stack(text: &str) -> Result<Vec<StackService>, StackError> {
     Ok(stack)
 }
 
-fn convert(name: &str, Service { deploy, healthcheck }: Service) -> Result<StackService, ServiceError> {
+fn convert(name: &str, Service { deploy, healthcheck, labels }: Service) -> Result<StackService, ServiceError> {
     let deploy = deploy.unwrap_or_default();
     let is_unknown = |key: &&String| !IGNORED_DEPLOY_KEYS.contains(&key.as_str()) && !key.starts_with("x-");
     if let Some(key) = deploy.others.keys().find(is_unknown) {
         return Err(ServiceError::UnknownKey(key.clone()));
+    }
+    let is_misplaced = |name: &&str| label(&labels, name).is_some() && label(&deploy.labels, name).is_none();
+    if let Some(name) = [BUDGET_LABEL, ORDER_LABEL].into_iter().find(is_misplaced) {
+        return Err(ServiceError::ContainerLabel(name));
     }
     let mode = match deploy.mode.as_deref().map(interpolate).transpose()?.as_deref() {
         None | Some("replicated") => {
@@ -229,6 +237,12 @@ services:
         assert_eq!(db.order_label.as_deref(), Some("start-first"));
         assert_eq!((web.mode, web.start_ms), (ServiceMode::Replicated(4), 90_000));
         assert_eq!(web.budget_label.as_deref(), Some("2"));
+    }
+
+    #[test]
+    fn label_of_containers_is_an_error() {
+        let error = parse_stack("services: { web: { labels: [kit.drain-order=start-first] } }").unwrap_err();
+        assert!(error.to_string().ends_with("move it from `labels` to `deploy.labels`"), "{error}");
     }
 
     #[test]

@@ -58,3 +58,30 @@ fn printed_command_has_all_inputs_but_no_secret() {
     assert!(timeline.contains("managers 3, workers 2,"), "{timeline}");
     assert!(!timeline.contains("hunter2"), "{timeline}");
 }
+
+/// Runs the example with a stack of two services, and returns the exit code and all output.
+fn simulate_stack(arguments: &[&str]) -> (Option<i32>, String) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let stack = directory.path().join("app.yml");
+    let services = "services: { web: { deploy: { replicas: 2 } }, cache: { deploy: { replicas: 1 } } }";
+    std::fs::write(&stack, services).expect("a file");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
+    command.args(["simulate", "examples/swarm-sim.kit", "--stack"]).arg(&stack).args(arguments);
+    let output = command.current_dir(crate::root()).output().expect("kitc");
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).expect("UTF-8"))
+}
+
+#[test]
+fn stack_gets_the_longest_outage_of_each_service() {
+    let (code, text) = simulate_stack(&["--update", "10s"]);
+    assert_eq!(code, Some(0), "{text}");
+    assert_eq!(line_after(&text, "Service web"), "stayed up, with at least 1 of 2 tasks.");
+    assert!(line_after(&text, "Service cache").starts_with("was down for"), "{text}");
+}
+
+#[test]
+fn failing_service_needs_an_update() {
+    let (code, text) = simulate_stack(&["--failing-service", "web"]);
+    assert_eq!(code, Some(2), "{text}");
+    assert!(text.contains("add --update 10s"), "{text}");
+}

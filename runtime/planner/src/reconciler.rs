@@ -318,7 +318,7 @@ impl Reconciler {
     /// Shortest pause between two observations that concern only workers. Listing thousands of machines takes seconds and many requests.
     fn listing_pause_ms(&self) -> u64 {
         let machines = self.last.inventory.as_ref().map_or(0, |inventory| inventory.machines.len() as u64);
-        if machines < MANY_MACHINES { 0 } else { (machines * PAUSE_PER_MACHINE_MS).min(self.policy.idle_every_ms) }
+        if machines < MANY_MACHINES { 0 } else { (machines * PAUSE_PER_MACHINE_MS).min(MAX_PAUSE_MS) }
     }
 
     /// Reports each new condition once. Members of a group with the same condition share one report.
@@ -388,6 +388,9 @@ const MAX_LOADS: usize = 8;
 /// Number of listed machines from which observations have a pause, and its length for each machine.
 const MANY_MACHINES: u64 = 100;
 const PAUSE_PER_MACHINE_MS: u64 = 2;
+
+/// Longest such pause. The leader notices the loss of another manager that much later.
+const MAX_PAUSE_MS: u64 = 20_000;
 
 /// Interval between the starts of observations without a leader: a new leader acts at once.
 const ELECTION_POLL_MS: u64 = 500;
@@ -906,7 +909,9 @@ impl Reconciler {
         if requests.calls.is_empty() {
             // The time that the requests took counts as a pause.
             let sent_ms = self.last.planned.map_or(0, |planned| now.since(planned.boot_ms));
-            let pause_ms = if requests.is_urgent { 0 } else { self.listing_pause_ms().saturating_sub(sent_ms) };
+            let has_more = self.last.plan.steps.len() >= self.policy.max_requests;
+            let pause_ms =
+                if requests.is_urgent || has_more { 0 } else { self.listing_pause_ms().saturating_sub(sent_ms) };
             self.requests = None;
             self.lease_guard = LeaseGuard::closed();
             self.settled_ms = now.boot_ms;

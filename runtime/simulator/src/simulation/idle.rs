@@ -53,8 +53,10 @@ pub(super) const fn skips_observations(seed: u64) -> bool {
 
 impl Simulation {
     /// Records that a controller starts an observation.
-    pub(super) fn begin_observation(&mut self, member: &Address) {
-        let unchanged_until_ms = self.next_change_ms();
+    pub(super) fn begin_observation(&mut self, member: &Address, is_full: bool) {
+        // Finding the next change reads all machines, which can cost more than the observations of a standby that it saves.
+        let may_skip = is_full || !self.has_many_machines();
+        let unchanged_until_ms = if may_skip { self.next_change_ms() } else { self.at_ms };
         let Some(running) = self.controllers.get_mut(member).and_then(|it| it.running.as_mut()) else { return };
         running.polling.begun_ms = self.at_ms;
         running.polling.unchanged_until_ms = unchanged_until_ms;

@@ -42,7 +42,7 @@ impl Simulation {
     pub(super) fn perform(&mut self, member: &Address, process: u64, effect: Effect) {
         match effect {
             Effect::Observe { id, full, tasks } => {
-                self.begin_observation(member);
+                self.begin_observation(member, full);
                 let Some(controller) = self.controllers.get_mut(member) else { return };
                 controller.running.iter_mut().for_each(|running| running.reads_tasks = tasks);
                 let seen = Box::new(Observation {

@@ -25,6 +25,8 @@ pub(super) struct StatusWatch {
     disturbed_ms: u64,
     /// Members and slots that were not ready or not up to date at each check since this time.
     unhealthy_since: BTreeMap<Address, u64>,
+    /// Time of the last of those checks.
+    health_checked_ms: u64,
 }
 
 #[derive(Debug, Clone)]
@@ -146,6 +148,10 @@ impl Simulation {
 
     /// Describes a member that has been down or outdated for long, while the status is Healthy or the controller has nothing to do.
     fn false_health(&mut self, next: &Next) -> Option<String> {
+        if !self.is_check_due(self.watch.health_checked_ms) {
+            return None;
+        }
+        self.watch.health_checked_ms = self.at_ms;
         let before = std::mem::take(&mut self.watch.unhealthy_since);
         let spec = self.history.spec()?;
         let addresses = spec.groups.values().flat_map(|group| group.addresses());

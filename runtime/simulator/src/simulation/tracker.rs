@@ -29,9 +29,13 @@ const MAX_SKEW_MS: i64 = 2_000;
 /// Interval in milliseconds at which controllers without a leader list the machines.
 const RECOVERY_LISTS_EVERY_MS: u64 = 5_000;
 
-/// Number of machines from which workers are checked only at intervals, and the interval in milliseconds.
-const MANY_MACHINES: usize = 100;
-const MANY_EVERY_MS: u64 = 20_000;
+/// Number of machines from which workers are checked only at intervals.
+const MANY_MACHINES: u64 = 100;
+
+/// Shortest such interval in milliseconds, and its length for each machine. An update lasts longer with more machines, so it gets
+/// about the same number of checks at each size.
+const MIN_CHECK_EVERY_MS: u64 = 20_000;
+const CHECK_EVERY_PER_MACHINE_MS: u64 = 12;
 
 /// State of the last checks.
 #[derive(Debug, Clone, Default)]
@@ -288,11 +292,25 @@ impl Simulation {
         self.tracker.leader = leader;
     }
 
+    fn machine_count(&self) -> u64 {
+        let groups = self.history.spec().into_iter().flat_map(|spec| spec.groups.values());
+        groups.map(|group| u64::from(group.count)).sum()
+    }
+
+    /// True if reading all machines after each event would take too long.
+    pub(super) fn has_many_machines(&self) -> bool {
+        self.machine_count() > MANY_MACHINES
+    }
+
+    /// True if it is time for a check that reads all machines, and was last made at `checked_ms`.
+    pub(super) fn is_check_due(&self, checked_ms: u64) -> bool {
+        let every_ms = (self.machine_count() * CHECK_EVERY_PER_MACHINE_MS).max(MIN_CHECK_EVERY_MS);
+        !self.has_many_machines() || self.at_ms >= checked_ms + every_ms
+    }
+
     fn track_workers(&mut self) {
         let Some(spec) = self.history.spec().cloned() else { return };
-        let machines: usize = spec.groups.values().map(|group| group.count as usize).sum();
-        self.tracker.has_unchecked_workers =
-            machines > MANY_MACHINES && self.at_ms < self.tracker.workers_checked_ms + MANY_EVERY_MS;
+        self.tracker.has_unchecked_workers = !self.is_check_due(self.tracker.workers_checked_ms);
         if self.tracker.has_unchecked_workers {
             return;
         }
