@@ -153,14 +153,12 @@ fn no_leader() -> Leadership {
     Leadership::NoLeader("no leader".to_owned())
 }
 
-/// Deleted machines are listed neither as running nor as terminated.
+/// Docker lists removed containers neither as running nor as terminated. Its listings never lag, so one is proof enough.
 #[test]
 fn managers_missing_in_listings_are_recreated() {
     let mut it = Recovery::begin();
     it.lose_two();
-    it.observe(1, 58, &no_leader());
-    assert_eq!(it.created(), Vec::<&str>::new(), "the minute is not over");
-    it.observe(59, 10, &no_leader());
+    it.observe(1, 15, &no_leader());
     assert_eq!(it.created(), [M2, M3], "{:?}", it.controller.blocked());
     assert!(it.calls.iter().all(|call| call.authority == Authority::Recovery));
     // An operator creates the same machines with the same tokens.
@@ -336,9 +334,9 @@ fn outdated_controller_recovers_last() {
     it.lose_two();
     // It was created after the cached cluster state.
     it.cluster.inventory.machines[0].ownership.generation = Generation(it.cluster.state.epoch.0 + 1);
-    it.observe(1, 235, &no_leader());
+    it.observe(1, 175, &no_leader());
     assert_eq!(it.created(), Vec::<&str>::new(), "others go first");
-    it.observe(236, 20, &no_leader());
+    it.observe(176, 20, &no_leader());
     assert_eq!(it.created(), [M2, M3], "{:?}", it.controller.blocked());
 }
 
@@ -361,6 +359,7 @@ fn engine_stop_is_repeated_without_answer() {
 #[test]
 fn wait_for_a_recovery_is_logged_once() {
     let mut it = Recovery::begin();
+    it.cluster.inventory.strong = false;
     it.lose_two();
     it.observe(1, 50, &no_leader());
     assert!(

@@ -431,8 +431,8 @@ impl Reconciler {
         });
         let turn = running.iter().position(|address| **address == me)?;
         // A host reports its own state, which proves nothing.
-        let terminated =
-            voters.iter().filter(|it| !inventory.self_reported && is_terminated(state, &observed, it)).count();
+        let is_gone = |it: &&&Address| !inventory.self_reported && is_terminated(state, &observed, inventory, it);
+        let terminated = voters.iter().filter(is_gone).count();
         let is_other = |it: &&Machine| it.ownership.address.group() == group.name && it.ownership.address != *me;
         let proof = match () {
             // A member whose volume is lost or not tagged yet may vote, too.
@@ -444,11 +444,16 @@ impl Reconciler {
     }
 }
 
-/// True if the provider lists the machine of a manager as terminated, and nothing points to a new one that it does not list yet.
-fn is_terminated(state: &ClusterState, observed: &ObservedState<'_>, address: &Address) -> bool {
+/// True if the machine of a manager is terminated, and nothing points to a new one that the provider does not list yet. Docker lists no
+/// removed container, so a strongly consistent listing without the machine proves the same.
+fn is_terminated(state: &ClusterState, observed: &ObservedState<'_>, inventory: &Inventory, address: &Address) -> bool {
     let member = observed.member(address);
-    let Some(dead) = member.dead().filter(|_| member.live().next().is_none()) else { return false };
-    let is_requested = |it: &Operation| it.request_hash.is_some() && it.generation > dead.ownership.generation;
+    let dead = member.dead();
+    if member.live().next().is_some() || (dead.is_none() && !inventory.strong) {
+        return false;
+    }
+    let is_requested =
+        |it: &Operation| it.request_hash.is_some() && dead.is_none_or(|dead| it.generation > dead.ownership.generation);
     !state.operations.get(address).is_some_and(is_requested)
         && member.volume().and_then(Volume::holder).is_none_or(|holder| member.machine(&holder.machine).is_some())
 }
