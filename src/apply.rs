@@ -35,6 +35,9 @@ const HOST_EVERY: Duration = Duration::from_secs(2);
 /// Delay before the next attempt to read the cluster.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Attempts to connect to a manager of a cluster that has just started.
+const CONNECT_ATTEMPTS: u32 = 3;
+
 /// Default of `--timeout`, with the default `start_timeout`.
 const TIMEOUT_MS: u64 = 30 * 60 * 1000;
 
@@ -163,13 +166,7 @@ impl Apply {
         }
         match &self.controller {
             Some(member) => self.run_controller(&compiled.graph, &revision, member, listener),
-            None => {
-                let exit = self.converge(&compiled, &revision, listener, console)?;
-                if matches!(self.format, Format::Human) {
-                    plan::write_outputs(&compiled.graph.outputs, console)?;
-                }
-                Ok(exit)
-            }
+            None => self.converge(&compiled, &revision, listener, console),
         }
     }
 
@@ -327,6 +324,32 @@ impl Apply {
         listener: Option<Listener>,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
+        let mut connected = None;
+        let exit = self.create_or_commit(compiled, revision, listener, &mut connected, console)?;
+        if let (Format::Human, Some(operator)) = (self.format, connected) {
+            plan::write_outputs(&block_on(async { Ok(operator.outputs(&compiled.graph).await) })?, console)?;
+            if let Some(login) = operator.backend.found_login() {
+                block_on(async {
+                    login.add_to_known_hosts().await;
+                    Ok(())
+                })?;
+                let url = login.url();
+                let host = url.trim_start_matches("ssh://");
+                writeln!(console.out(), "To use the Swarm:\n  ssh {host}\n  export DOCKER_HOST={url}")?;
+            }
+        }
+        Ok(exit)
+    }
+
+    /// Does the work of [`Self::converge`]. Sets `last_operator` to the operator that it ends with.
+    fn create_or_commit(
+        &self,
+        compiled: &CompiledForCluster,
+        revision: &Revision,
+        listener: Option<Listener>,
+        last_operator: &mut Option<Operator>,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
         let begun = Instant::now();
         let graph = &compiled.graph;
         let evicted = self.evict.as_deref().map(Address::from);
@@ -337,7 +360,7 @@ impl Apply {
                 && operator.is_formed().await?
                 && !operator.is_destroyed(&revision.spec).await
             {
-                // Managers without a permission may be unable to restore their quorum, and then `--via` does not work.
+                // Managers without a permission may be unable to restore their quorum, and then none of them answers.
                 if self.yes {
                     update_iam_policy(&operator, revision, &ProgressLine::new()).await;
                 }
@@ -371,7 +394,7 @@ impl Apply {
                 confirm::confirm(console, question, self.yes)?;
             }
             // After the confirmation, so that a rejected plan leaves no files.
-            let operator = self.operator(graph)?;
+            let mut operator = last_operator.insert(self.operator(graph)?).clone();
             if planned.base.is_none() {
                 operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
             }
@@ -381,36 +404,21 @@ impl Apply {
             members.retain(|member| operator.backend.hosts(member));
             let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Wait, self.hooks())?;
             let _serving = serve(listener, &operator, &revision.spec, &members)?;
+            let mut restarts = planned.restarts;
             if operator.backend.is_provider_api_only() {
-                let begins = async {
-                    let begun = bootstrap_or_restart(
-                        &operator,
-                        revision,
-                        planned.restarts,
-                        self.time_limit(&revision.spec),
-                        &shown,
-                    )
-                    .await?;
-                    if begun.created_first_manager {
-                        return Ok(());
-                    }
-                    // The Swarm has the revision of an earlier command.
-                    shown.step("the Swarm is initialized, and its managers create the other machines");
-                    Err(operator.needs_a_manager(&revision.spec).await.into())
-                };
-                let result: Result<_, Failure> = tokio::select! {
-                    result = begins => result,
+                let start = self.start_in_cloud(&operator, revision, restarts, &shown);
+                let manager = tokio::select! {
+                    manager = start => manager.map_err(Failure::from),
                     () = interrupt::received() => Err(interrupt::failure()),
                 };
-                if let Err(failure) = result {
-                    shown.finish();
-                    return Err(failure);
+                match manager.inspect_err(|_| shown.finish())? {
+                    Some(manager) => (operator, restarts) = (manager, false),
+                    None => return self.wait_through_provider(&operator, revision, &shown, begun, console).await,
                 }
-                return self.wait_through_provider(&operator, revision, &shown, begun, console).await;
             }
+            *last_operator = Some(operator.clone());
             let work = pin!(async {
-                bootstrap_or_restart(&operator, revision, planned.restarts, self.time_limit(&revision.spec), &shown)
-                    .await?;
+                bootstrap_or_restart(&operator, revision, restarts, self.time_limit(&revision.spec), &shown).await?;
                 let cluster_state =
                     operator.cluster_state(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
                 self.cluster_args.share_key(&operator).await?;
@@ -422,8 +430,10 @@ impl Apply {
                     // The plan was shown for this base. The commit fails if another revision was committed since.
                     let base = match &planned.base {
                         Some(base) => base.clone(),
-                        None if planned.restarts => cluster_state.value.revision.clone(),
-                        None => operator.backend.initial_revision(revision)?.spec.revision.clone(),
+                        None if planned.restarts || operator.has_sent_first(&cluster_state.value.revision) => {
+                            cluster_state.value.revision.clone()
+                        }
+                        None => revision.spec.revision.clone(),
                     };
                     let committed = if base == cluster_state.value.revision || planned.base.is_some() {
                         operator.commit(&base, revision, &*shown).await.map(|_| ())
@@ -544,6 +554,34 @@ impl Apply {
         }
     }
 
+    /// Creates or restarts a cluster of which `operator` sees only the provider, and connects to a manager. Returns none if this command
+    /// has created the Swarm and cannot log in: the managers need no help.
+    async fn start_in_cloud(
+        &self,
+        operator: &Operator,
+        revision: &Revision,
+        restarts: bool,
+        shown: &ProgressLine,
+    ) -> Result<Option<Operator>, OperatorError> {
+        let started =
+            bootstrap_or_restart(operator, revision, restarts, self.time_limit(&revision.spec), shown).await?;
+        // Docker does not answer for some seconds while the second manager joins.
+        for _ in 0..CONNECT_ATTEMPTS {
+            match operator.connect().await {
+                Ok(Some(manager)) => return Ok(Some(manager)),
+                Ok(None) => {}
+                Err(error) => shown.waits_for(&error.in_one_line()),
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        if started.created_first_manager {
+            return Ok(None);
+        }
+        // The Swarm has the revision of an earlier command.
+        shown.step("the Swarm is initialized, and its managers create the other machines");
+        Err(operator.needs_a_manager(&revision.spec).await)
+    }
+
     /// Waits for a new cluster that this machine sees only through the provider's account. The managers create the other machines.
     async fn wait_through_provider(
         &self,
@@ -563,7 +601,7 @@ impl Apply {
             // This machine cannot read the Swarm, so the message names no revision.
             Ok(format!(
                 "the managers of cluster {cluster} are ready and its machines are running ({:.1} s)\nWorkers and services may \
-                 still be starting: `kitc status --via ssh://USER@MANAGER` shows them",
+                 still be starting",
                 begun.elapsed().as_secs_f64()
             ))
         };
@@ -572,7 +610,7 @@ impl Apply {
             () = interrupt::received() => Err(interrupt::failure()),
         };
         shown.finish();
-        let message = format!("{}\nTo see and change it, add --via ssh://USER@MANAGER to each command", result?);
+        let message = format!("{}\nThis computer cannot log in to a manager; `kitc status` shows why", result?);
         self.print_result(&message, begun, console)?;
         Ok(Exit::Fine)
     }

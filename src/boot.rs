@@ -142,6 +142,7 @@ fn paths(document: PathBuf) -> Result<BootPaths, Failure> {
         state: ENGINE_STATE.into(),
         engine_config: ENGINE_CONFIG.into(),
         ssh: SSH.into(),
+        console: "/dev/console".into(),
         units: UNITS.into(),
         run: RUN.into(),
         socket: remote::engine_of_this_machine()?.socket().to_owned(),

@@ -3,11 +3,12 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
 use kit_lang::Code;
-use kit_runtime::{BOOT_DOCUMENT, Operator, OperatorError, Revision, SimulatedBackend, SshTunnel};
+use kit_runtime::{BOOT_DOCUMENT, ClusterBackend, Operator, OperatorError, Revision, SimulatedBackend, SshTunnel};
 
 use crate::committed::{Committed, RefreshArgs};
 use crate::compile::{FileCluster, Input};
@@ -50,13 +51,17 @@ pub(crate) struct ClusterArgs {
     #[arg(skip)]
     secrets: OnceCell<Secrets>,
 
-    /// Connect through this manager: SSH forwards the socket of its Docker Engine
+    /// Connect through this manager over SSH. On EC2, kitc finds one by default
     #[arg(long, value_name = "ssh://USER@MANAGER")]
     via: Option<String>,
 
     /// Connection to a manager, opened on first use.
     #[arg(skip)]
     manager: ThroughManager,
+
+    /// True if the command does not search for a manager.
+    #[arg(skip)]
+    is_provider_only: bool,
 }
 
 /// Options that select a cluster by its file or by its name.
@@ -76,7 +81,15 @@ pub(crate) struct AnyCluster {
 impl Default for ClusterArgs {
     fn default() -> Self {
         let (new_key, secrets, manager) = Default::default();
-        Self { cluster: None, state_dir: default_state_directory(), new_key, secrets, via: None, manager }
+        Self {
+            cluster: None,
+            state_dir: default_state_directory(),
+            new_key,
+            secrets,
+            via: None,
+            manager,
+            is_provider_only: false,
+        }
     }
 }
 
@@ -88,9 +101,20 @@ impl ClusterArgs {
             self.store_key(graph)?;
             return Ok(operator);
         }
-        let operator = Operator::new(kit_runtime::create_backend(graph, &self.state_dir)?);
+        let operator = self.operator_of(kit_runtime::create_backend(graph, &self.state_dir)?);
         self.store_key(graph)?;
         Ok(operator)
+    }
+
+    /// Returns the operator of `backend`, through a manager if it needs one.
+    fn operator_of(&self, backend: Arc<dyn ClusterBackend>) -> Operator {
+        let operator = Operator::new(backend);
+        if self.is_provider_only { operator } else { self.manager.find(operator) }
+    }
+
+    /// Returns the operator that works through a manager of the cluster, whether that is chosen or found.
+    fn manager_operator(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
+        Ok(self.at(cluster)?.filter(|operator| operator.backend.only_reachable_member().is_some()))
     }
 
     /// Adds the fingerprints of the secrets to the graph, so that a changed secret creates a new revision. A secret that is not given
@@ -121,14 +145,16 @@ impl ClusterArgs {
             let failure = Failure::new(codes::SECRET_NOT_KEPT, why);
             return Err(failure.with_help(format!("add --secret {parameter}=@FILE")));
         }
-        let kept = match self.through_manager(&graph.cluster)? {
+        let kept = match self.manager_operator(&graph.cluster)? {
             Some(operator) => block_on(async { Ok(operator.backend.swarm_key().await?) })?,
             None => self.stored_key(&graph)?,
         };
         let key = match kept {
             Some(kept) => kept,
             None => {
-                let new = kit_runtime::new_key()?;
+                // The Swarm lacks the key of this machine if no manager was reachable when the cluster was created.
+                let own = kit_runtime::key_of(&graph.cluster.name, &self.state_dir)?;
+                let new = own.map_or_else(kit_runtime::new_key, Ok)?;
                 self.new_key.get_or_init(|| new).clone()
             }
         };
@@ -157,7 +183,10 @@ impl ClusterArgs {
     /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the same fingerprint on managers.
     pub(crate) async fn share_key(&self, operator: &Operator) -> Result<(), OperatorError> {
         match kit_runtime::key_of(operator.backend.cluster(), &self.state_dir)? {
-            Some(key) if operator.backend.only_reachable_member().is_none() => {
+            Some(key)
+                if operator.backend.only_reachable_member().is_none()
+                    || operator.backend.swarm_key().await?.is_none() =>
+            {
                 operator.backend.store_swarm_key(&key).await
             }
             _ => Ok(()),
@@ -167,7 +196,7 @@ impl ClusterArgs {
     /// Stores the new key, if the fingerprints of `graph` needed one. Call it before the graph is committed.
     pub(crate) fn store_key(&self, graph: &Graph) -> Result<(), Failure> {
         let Some(key) = self.new_key.get() else { return Ok(()) };
-        match self.through_manager(&graph.cluster)? {
+        match self.manager_operator(&graph.cluster)? {
             Some(operator) => aside(|| block_on(async { Ok(operator.backend.store_swarm_key(key).await?) })),
             None => Ok(kit_runtime::store_key(&graph.cluster.name, &self.state_dir, key)?),
         }
@@ -179,14 +208,14 @@ impl ClusterArgs {
         if let Some(operator) = self.through_manager(&graph.cluster)? {
             return Ok(Some(operator));
         }
-        Ok(kit_runtime::backend_of(graph, &self.state_dir)?.map(Operator::new))
+        Ok(kit_runtime::backend_of(graph, &self.state_dir)?.map(|backend| self.operator_of(backend)))
     }
 
     fn at(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
         if let Some(operator) = self.through_manager(cluster)? {
             return Ok(Some(operator));
         }
-        Ok(kit_runtime::backend_of_provider(cluster, &self.state_dir)?.map(Operator::new))
+        Ok(kit_runtime::backend_of_provider(cluster, &self.state_dir)?.map(|backend| self.operator_of(backend)))
     }
 
     /// Returns the operator for the cluster of `graph`. Fails if the cluster does not exist yet.
@@ -272,7 +301,7 @@ impl ClusterArgs {
             return Ok(Ok(operator));
         }
         match kit_runtime::find_backend(name, &self.state_dir) {
-            Ok(backend) => Ok(Ok(Operator::new(backend))),
+            Ok(backend) => Ok(Ok(self.operator_of(backend))),
             Err(error) if error.code == kit_runtime::codes::NO_CLUSTER => Ok(self.manager()?.ok_or(error)),
             Err(error) => Err(error.into()),
         }
@@ -391,6 +420,7 @@ impl ClusterArgs {
 impl AnyCluster {
     /// Opens the SSH tunnel of `--via` for a recovery, and clears the option: the cluster is then observed through its provider.
     pub(crate) fn open_tunnel(&mut self) -> Result<Option<SshTunnel>, Failure> {
+        self.cluster_args.is_provider_only = true;
         Ok(self.cluster_args.via.take().map(|to| SshTunnel::open(&to)).transpose()?)
     }
 

@@ -18,7 +18,6 @@ use crate::{event_text, interrupt};
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc events --last 50
-  kitc events --via ssh://admin@172.31.16.101
   kitc events --follow --format json")]
 pub(crate) struct Events {
     #[command(flatten)]
@@ -55,7 +54,7 @@ impl Events {
         {
             let why = "each manager keeps its own events, and this machine cannot reach the managers";
             return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why.to_owned())
-                .with_help("connect through a manager: kitc events --via ssh://USER@MANAGER"));
+                .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
         }
         let brought = if elsewhere { Some(CopiedFiles::create().map_err(unreadable_events)?) } else { None };
         let mut reader = match &brought {

@@ -1,10 +1,10 @@
-//! Running machines of a cluster, and how to log in to them. All data comes from the provider and the revision, none from the machines.
+//! Running machines of a cluster, and how to log in to them. A machine has no say in the login to another one.
 
 use std::net::IpAddr;
 use std::sync::Arc;
 
 use kit_lang::Code;
-use kit_model::{Address, MachineId, MachineState, Spec};
+use kit_model::{Address, Inventory, Machine, MachineId, MachineState, Spec};
 use kit_runtime::{Operator, OperatorError, SshLogin};
 
 use crate::cluster::{ClusterArgs, block_on};
@@ -38,8 +38,13 @@ pub(crate) enum Access {
 }
 
 impl Hosts {
-    /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user of `--via`.
-    pub(crate) fn of(operator: &Operator, cluster_args: &ClusterArgs, user: Option<&str>) -> Result<Self, Failure> {
+    /// Lists the machines, also while the Swarm has no leader. `user` overrides the SSH user. With `only`, the others are left out.
+    pub(crate) fn of(
+        operator: &Operator,
+        cluster_args: &ClusterArgs,
+        user: Option<&str>,
+        only: Option<&str>,
+    ) -> Result<Self, Failure> {
         let view = block_on(async { Ok(operator.view(None).await?) })?;
         let spec = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
@@ -60,13 +65,17 @@ impl Hosts {
         };
         let mut running = Vec::new();
         // During an update, a slot has two machines. Commands reach the new one.
-        let mut machines = inventory.machines;
+        let mut machines: Vec<&Machine> = inventory.machines.iter().collect();
+        machines.retain(|machine| only.is_none_or(|only| machine.ownership.address.as_str() == only));
         machines.sort_by_key(|machine| std::cmp::Reverse(machine.ownership.generation));
         for machine in machines {
             let (MachineState::Running, Some(ip)) = (machine.state, machine.ip) else { continue };
-            let address = machine.ownership.address;
+            let address = machine.ownership.address.clone();
             let access = match engine.clone() {
                 Some(engine) => Access::Container { id: machine.id.to_string(), engine },
+                None if let Some(login) = found_login(operator, &inventory, machine, only.is_none())? => {
+                    Access::Ssh(login.with_user(user).map_err(OperatorError::from)?)
+                }
                 None => {
                     let is_via = operator.backend.only_reachable_member() == Some(&address);
                     let hosts = spec.as_ref().ok().filter(|spec| kit_runtime::has_hosts(&spec.provider.kind));
@@ -80,10 +89,29 @@ impl Hosts {
                 }
             };
             let is_leader = view.leader.as_ref() == Some(&address);
-            running.push(Host { address, machine: machine.id, ip, is_leader, access });
+            running.push(Host { address, machine: machine.id.clone(), ip, is_leader, access });
         }
         running.sort_by(|a, b| a.address.cmp(&b.address));
         running.dedup_by(|a, b| a.address == b.address);
         Ok(Self { spec, running })
     }
+}
+
+/// Returns the login that the provider shows, unless `--via` chooses the way. One that `is_for_others` is added to `known_hosts`.
+fn found_login(
+    operator: &Operator,
+    inventory: &Inventory,
+    machine: &Machine,
+    is_for_others: bool,
+) -> Result<Option<SshLogin>, Failure> {
+    if !operator.backend.is_provider_api_only() && operator.backend.found_login().is_none() {
+        return Ok(None);
+    }
+    block_on(async {
+        let login = operator.login_to(inventory, machine).await;
+        if let Some(login) = login.as_ref().filter(|_| is_for_others) {
+            login.add_to_known_hosts().await;
+        }
+        Ok(login)
+    })
 }

@@ -36,7 +36,8 @@ pub(crate) struct Inventory {
 impl Inventory {
     /// Prints the inventory as JSON.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let Hosts { spec, running } = Hosts::of(&self.cluster.operator(console)?, self.cluster.cluster_args(), None)?;
+        let Hosts { spec, running } =
+            Hosts::of(&self.cluster.operator(console)?, self.cluster.cluster_args(), None, None)?;
         let spec = spec?;
         let mut groups: BTreeMap<String, Vec<&str>> =
             spec.groups.keys().map(|it| (group_name(it), Vec::new())).collect();

@@ -1,20 +1,23 @@
 //! Log of `kitc apply` and `kitc boot` on standard error: events of controllers, and their requests.
 //!
 //! The variable `KIT_LOG` sets the level, and `KIT_LOG_FORMAT` the format. Only Kit's own messages are logged: those of libraries could contain secrets.
+//! With `KIT_TRACE=FILE`, every command appends its requests to the provider to that file.
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::fs::OpenOptions;
 use std::io::{self, Write};
+use std::sync::Mutex;
 
 use clap::{Args, ValueEnum};
-use kit_model::Level;
+use kit_model::{Level, TRACE_TARGET};
 use kit_runtime::{EventRecord, EventSink};
 use tracing::field::{Field, Visit};
 use tracing::{Subscriber, debug, error, info, warn};
 use tracing_subscriber::filter::{EnvFilter, FilterExt as _, LevelFilter, filter_fn};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
-use tracing_subscriber::layer::{Layer as _, SubscriberExt as _};
+use tracing_subscriber::layer::{Layer, SubscriberExt as _};
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -58,8 +61,26 @@ impl LogOptions {
             LogFormat::Json => output.json().flatten_event(true).boxed(),
         };
         // Fails only if the log was started before.
-        let _ = tracing_subscriber::registry().with(layer.with_filter(filter)).try_init();
+        let _ = tracing_subscriber::registry().with(layer.with_filter(filter)).with(trace_layer()).try_init();
     }
+}
+
+/// Starts the trace of a command without a log.
+pub(crate) fn start_trace() {
+    if let Some(layer) = trace_layer() {
+        let _ = tracing_subscriber::registry().with(layer).try_init();
+    }
+}
+
+/// Returns the layer that writes one JSON object for each request to the file in `KIT_TRACE`. A command also runs if it cannot open it.
+fn trace_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
+    let path = std::env::var_os("KIT_TRACE").filter(|path| !path.is_empty())?;
+    let file = OpenOptions::new().create(true).append(true).open(&path).inspect_err(|error| {
+        let _ = writeln!(io::stderr(), "warning: cannot write the trace to {}: {error}", path.display());
+    });
+    let output = tracing_subscriber::fmt::layer().with_writer(Mutex::new(file.ok()?));
+    let json = output.json().flatten_event(true).with_level(false).with_target(false);
+    Some(json.with_filter(filter_fn(|metadata| metadata.target() == TRACE_TARGET)))
 }
 
 /// Standard error, above the progress line of a terminal.

@@ -104,6 +104,10 @@ fn main() -> ExitCode {
 }
 
 fn run(arguments: CommandLine, console: &mut Console) -> Result<Exit, Failure> {
+    // These two start their log, which includes the trace.
+    if !matches!(arguments.command, Command::Apply(_) | Command::Boot(_)) {
+        log::start_trace();
+    }
     match arguments.command {
         Command::Init(verb) => verb.0.run(console),
         Command::Check(verb) => verb.0.run(console),

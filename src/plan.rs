@@ -265,7 +265,7 @@ pub(crate) fn changed(value: &ChangedValue) -> String {
     format!("{address:<16} {} -> {}{not_given}", json(&value.before), json(&value.after))
 }
 
-/// Prints the outputs that are known without the provider.
+/// Prints the outputs that have a value.
 pub(crate) fn write_outputs(outputs: &Properties, console: &mut Console) -> Result<(), Failure> {
     let is_known = |value: &Value| {
         let mut refers = false;

@@ -78,9 +78,8 @@ impl Recover {
         if recovered == Recovered::Runs {
             writeln!(
                 console.out(),
-                "enough managers of {} are running to elect a leader, whose controller repairs the other nodes\n  \
-                 Run: kitc status --via ssh://USER@MANAGER",
-                name
+                "enough managers of {name} are running to elect a leader, whose controller repairs the other nodes\n  Run: {}",
+                self.cluster.complete("kitc status", name)
             )?;
             return Ok(Exit::Fine);
         }
@@ -91,8 +90,8 @@ impl Recover {
                 writeln!(
                     console.out(),
                     "the certificates of other managers have expired; let them join as new nodes on their volumes\n  \
-                     Run: kitc resume --via ssh://USER@MANAGER {}",
-                    named.join(" ")
+                     Run: {}",
+                    self.cluster.complete(&format!("kitc resume {}", named.join(" ")), name)
                 )?;
                 return Ok(Exit::Fine);
             }

@@ -1,6 +1,6 @@
-//! Connection through a manager: the one in `--via`, or this machine if it is a manager.
+//! Connection through a manager: the one in `--via`, this machine if it is a manager, or one that the provider finds.
 
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 use std::fmt;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,25 +19,42 @@ const OPERATOR_DIRECTORY: &str = ".kit/clusters";
 
 /// The connection, opened on first use and only once for each command.
 #[derive(Default)]
-pub(crate) struct ThroughManager(OnceCell<Option<Operator>>);
+pub(crate) struct ThroughManager {
+    /// The manager in `--via`, or this machine.
+    chosen: OnceCell<Option<Operator>>,
+    /// The result of the search through the provider.
+    found: RefCell<Option<Operator>>,
+}
 
 impl fmt::Debug for ThroughManager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("ThroughManager").field(&self.0.get().is_some()).finish()
+        f.debug_tuple("ThroughManager").field(&self.chosen.get().is_some()).finish()
     }
 }
 
 impl ThroughManager {
     /// Returns the operator for the manager in `via`, or for this machine if it is a manager.
     pub(crate) fn observe(&self, via: Option<&str>, cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
-        if let Some(known) = self.0.get() {
+        if let Some(known) = self.chosen.get() {
             return Ok(known.clone());
         }
         let found = match via {
             Some(to) => Some(remote_operator(to, cluster)?),
             None => local_operator(cluster)?,
         };
-        Ok(self.0.get_or_init(|| found).clone())
+        Ok(self.chosen.get_or_init(|| found).clone())
+    }
+
+    /// Returns the operator that works through a manager, if `operator` sees only the provider. If no manager answers, returns one that
+    /// sees only the provider, and reports the reason when it needs the Swarm.
+    pub(crate) fn find(&self, operator: Operator) -> Operator {
+        if !operator.backend.is_provider_api_only() {
+            return operator;
+        }
+        let mut found = self.found.borrow_mut();
+        found.take_if(|found| found.backend.cluster() != operator.backend.cluster());
+        let connect = || aside(|| block_on(async { Ok(operator.connect().await?) })).ok().flatten();
+        found.get_or_insert_with(|| connect().unwrap_or_else(|| operator.clone())).clone()
     }
 }
 

@@ -19,7 +19,7 @@ version of kitc: see `kitc upgrade`.
 
 Examples:
   kitc replace workers.3
-  kitc replace managers.m2 --via ssh://admin@172.31.16.101"
+  kitc replace managers.m2"
 )]
 pub(crate) struct Replace {
     /// Node to replace, such as workers.3

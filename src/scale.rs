@@ -21,7 +21,7 @@ use crate::inputs::InputArgs;
 
 Examples:
   kitc scale workers=9
-  kitc scale workers=9 cluster.kit --yes --via ssh://admin@172.31.16.101")]
+  kitc scale workers=9 cluster.kit --yes")]
 pub(crate) struct Scale {
     /// Group and its new number of machines
     #[arg(value_name = "GROUP=COUNT", value_parser = group_and_count)]

@@ -15,11 +15,11 @@ use crate::hosts::{Access, Hosts};
 
 /// Open a shell on a machine, or run a command there
 #[derive(Debug, Args)]
-#[command(after_help = "The manager in --via is the jump host. The exit code is that of the command.
+#[command(after_help = "With --via, that manager is the jump host. The exit code is that of the command.
 
 Examples:
   kitc ssh managers.m1
-  kitc ssh workers.3 --via ssh://admin@172.31.16.101 -- df -h")]
+  kitc ssh workers.3 -- df -h")]
 pub(crate) struct Ssh {
     #[command(flatten)]
     target: Target,
@@ -33,7 +33,7 @@ pub(crate) struct Ssh {
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   kitc logs managers.m1 --follow
-  kitc logs workers.3 --via ssh://admin@172.31.16.101")]
+  kitc logs workers.3 -n 1000")]
 pub(crate) struct Logs {
     #[command(flatten)]
     target: Target,
@@ -49,7 +49,7 @@ pub(crate) struct Logs {
 
 #[derive(Debug, Args)]
 struct Target {
-    /// Machine, such as workers.3; the default user is that of --via
+    /// Machine, such as workers.3; the default user is the image's, or that of --via
     #[arg(value_name = "[USER@]ADDRESS")]
     address: String,
 
@@ -62,7 +62,8 @@ impl Target {
     fn access(self) -> Result<Access, Failure> {
         let (user, address) = self.address.split_once('@').map_or((None, &*self.address), |(a, b)| (Some(a), b));
         let operator = self.cluster_args.operator()?;
-        let (hosts, cluster) = (Hosts::of(&operator, &self.cluster_args, user)?, operator.backend.cluster());
+        let (hosts, cluster) =
+            (Hosts::of(&operator, &self.cluster_args, user, Some(address))?, operator.backend.cluster());
         if hosts.spec.is_ok_and(|spec| kit_runtime::is_simulated(&spec.provider.kind)) {
             return Err(Failure::new(codes::NO_LOGIN, "simulated machines have no shell and no logs").with_help(
                 format!(

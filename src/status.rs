@@ -124,16 +124,26 @@ pub(crate) fn write(
 }
 
 fn table(rows: &[Row], color: bool, out: &mut impl std::io::Write) -> Result<(), Failure> {
-    let cluster_state = ["NAME", "ROLE", "STATUS", "IP", "TYPE", "MACHINE", "VOLUME", "AGE"].map(str::to_owned);
+    let header = ["NAME", "ROLE", "STATUS", "IP", "PUBLIC IP", "TYPE", "MACHINE", "VOLUME", "AGE"].map(str::to_owned);
     let cells = |row: &Row| {
-        [&row.name, &row.role, &row.status, &row.ip, &row.type_name, &row.machine, &row.volume, &row.age]
-            .map(|cell| printable_line(cell).into_owned())
+        [
+            &row.name,
+            &row.role,
+            &row.status,
+            &row.ip,
+            &row.public_ip,
+            &row.type_name,
+            &row.machine,
+            &row.volume,
+            &row.age,
+        ]
+        .map(|cell| printable_line(cell).into_owned())
     };
-    let values: Vec<[String; 8]> = rows.iter().map(cells).collect();
+    let values: Vec<[String; 9]> = rows.iter().map(cells).collect();
     // A column without any value is left out: Docker machines have no type.
-    let is_empty: [bool; 8] = std::array::from_fn(|column| values.iter().all(|cells| cells[column] == "-"));
-    let lines: Vec<[String; 8]> = std::iter::once(cluster_state).chain(values).collect();
-    let mut widths = [0; 8];
+    let is_empty: [bool; 9] = std::array::from_fn(|column| values.iter().all(|cells| cells[column] == "-"));
+    let lines: Vec<[String; 9]> = std::iter::once(header).chain(values).collect();
+    let mut widths = [0; 9];
     for line in &lines {
         for (width, cell) in widths.iter_mut().zip(line) {
             *width = (*width).max(cell.chars().count());

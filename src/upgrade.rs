@@ -18,7 +18,7 @@ use crate::{confirm, interrupt};
 /// Install this version of kitc on all managers, one at a time
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
-  kitc upgrade --via ssh://admin@172.31.16.101
+  kitc upgrade
   kitc upgrade shop.kit --yes                      a cluster on Docker
 
 The Swarm, its services and the machines keep running. Only the controllers restart, the one on the Swarm leader last. A manager whose

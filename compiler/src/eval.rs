@@ -151,6 +151,8 @@ pub(crate) struct Evaluator<'a> {
     pub(crate) counted: Option<Rc<ResourceConfig>>,
     /// Modules of other providers that are reported.
     pub(crate) reported_providers: BTreeSet<u16>,
+    /// Declared subnets, for the rules that compare them.
+    subnets: Vec<expand::subnets::Subnet>,
     /// Values for editors.
     pub(crate) recorded: Option<RecordedValues>,
     /// The first error value that had no diagnostic: a bug in the compiler.
@@ -209,6 +211,7 @@ impl<'a> Evaluator<'a> {
             rejected: BTreeMap::new(),
             counted: None,
             reported_providers: BTreeSet::new(),
+            subnets: Vec::new(),
             recorded: None,
             unexplained: None,
             is_quiet: false,

@@ -1,22 +1,30 @@
 //! Clusters on EC2, as seen with AWS credentials: machines, volumes and networks, but not the Swarm, which is reached through a manager.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::process::Stdio;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use kit_aws::{AwsProvider, Program};
 use kit_graph::{Cluster, Instance, Secrets};
-use kit_model::{Address, BootDocument, BootReport, ClusterUid, Generation, Now, Policy, Provider, Token};
+use kit_model::{
+    Address, BootDocument, BootReport, ClusterUid, Generation, Inventory, Now, Policy, Provider, ProviderError, Token,
+};
 use kit_swarm::ManagerEngine;
 
 use crate::backend::ClusterBackend;
 use crate::clock::{Clock as _, SystemClock};
 use crate::controller::{Context, Host, HostState};
 use crate::error::OperatorError;
+use crate::logins::{Logins, ManagerLogin, first_success, running_managers};
+use crate::manager_backend::{EngineLocation, ManagerBackend};
 use crate::operator::Revision;
-use crate::own_program::own_sha256;
+use crate::own_program::{KITC, own_sha256};
+use crate::providers::provider_of;
 use crate::remote_manager::{self, RemoteManager};
+use crate::ssh_tunnel::{FindManagers, SshTunnel, held};
 use crate::{atomic_file, codes, file_name, private_directory};
 
 /// The provider type of this backend.
@@ -28,14 +36,16 @@ pub(crate) const BACKEND_FILE: &str = "aws.json";
 /// Maximum size of this file. A provider has only a few fields.
 const MAX_SAVED_BYTES: usize = 64 * 1024;
 
-/// Error of requests to the Swarm.
-const NOT_REACHABLE: &str = "the Swarm is reachable only through a manager: add `--via ssh://USER@MANAGER`";
+/// Error of requests to a manager that [`ClusterBackend::connect`] did not try.
+const NOT_CONNECTED: &str = "has no running machine that has joined the Swarm";
 
 /// A cluster on EC2.
 pub(crate) struct AwsBackend {
     cluster: String,
     directory: PathBuf,
     provider: Arc<AwsProvider>,
+    /// Why the last attempt to connect failed, for each manager.
+    connection_errors: Mutex<BTreeMap<Address, String>>,
 }
 
 /// Error for a wrong field of the provider.
@@ -65,6 +75,7 @@ impl AwsBackend {
             cluster: cluster.to_owned(),
             directory: clusters.join(file_name::of(cluster)),
             provider: Arc::new(AwsProvider::of(cluster, provider).map_err(|why| cannot(&why))?.with_release(release())),
+            connection_errors: Mutex::default(),
         })
     }
 
@@ -90,8 +101,36 @@ impl ClusterBackend for AwsBackend {
         Arc::clone(&self.provider) as _
     }
 
-    fn context_of(&self, _member: &Address) -> Context {
-        remote_manager::context(&self.cluster, self.provider(), ApiOnlyMachine)
+    fn context_of(&self, member: &Address) -> Context {
+        let why = held(&self.connection_errors).get(member).map_or(NOT_CONNECTED, String::as_str).to_owned();
+        remote_manager::context(&self.cluster, self.provider(), ApiOnlyMachine { why })
+    }
+
+    async fn connect(&self) -> Result<Option<Arc<dyn ClusterBackend>>, OperatorError> {
+        let inventory = inventory_of(&*self.provider, &self.cluster).await;
+        let inventory = inventory.map_err(|error| OperatorError::new(codes::PROVIDER_SILENT, error.to_string()))?;
+        let (logins, mut errors) = Logins::of(self).of_managers(inventory).await;
+        let attempts: Vec<_> = logins.into_iter().map(|login| self.connect_to(login)).collect();
+        match first_success(attempts).await {
+            Ok(backend) => return Ok(Some(Arc::new(backend))),
+            // The error of a manager's best login counts.
+            Err(failures) => errors.extend(failures.into_iter().rev()),
+        }
+        let causes = Vec::from_iter(errors.iter().map(|(address, why)| format!("{address}: {why}")));
+        *held(&self.connection_errors) = errors;
+        if causes.is_empty() {
+            return Ok(None);
+        }
+        let why = format!("cannot reach a manager of {}", self.cluster);
+        Err(OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes))
+    }
+
+    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        let inventory = inventory_of(&*self.provider, &self.cluster).await.map_err(|error| error.to_string())?;
+        let machine = running_managers(&inventory).into_iter().find(|machine| machine.ownership.address == *member);
+        let login = Logins::of(self).working(&inventory, machine.ok_or(NOT_CONNECTED)?).await;
+        let login = login.map_err(|error| error.to_string())?;
+        login.run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null()).await
     }
 
     fn policy(&self) -> Policy {
@@ -114,6 +153,7 @@ impl ClusterBackend for AwsBackend {
 
     async fn set_first_revision(&self, _seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
         self.provider.set_first_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
+        self.provider.set_first_spec(&revision.spec);
         // The controller of the first manager creates the other machines, and needs the role for that.
         let ready = self.provider.ensure_manager_role(&revision.spec).await;
         ready.map_err(|error| {
@@ -153,7 +193,49 @@ pub fn release() -> Option<Program> {
     Program::new(option_env!("KIT_RELEASE_URL")?, own_sha256().ok()?).ok()
 }
 
+/// Lists a cluster. The listing is empty if the cluster does not exist.
+async fn inventory_of(provider: &dyn Provider, cluster: &str) -> Result<Inventory, ProviderError> {
+    match provider.cluster_claim(cluster).await? {
+        Some(claim) => provider.list(&claim.uid, &[]).await,
+        None => Ok(Inventory::default()),
+    }
+}
+
 impl AwsBackend {
+    /// Opens a tunnel to a manager, and reads the cluster through it. Its files on this machine are in this backend's directory, so that
+    /// the last committed revision is known while no manager answers.
+    fn connect_to(
+        &self,
+        manager: ManagerLogin,
+    ) -> impl Future<Output = Result<ManagerBackend, (Address, String)>> + use<> {
+        let (cluster, find) = (self.cluster.clone(), self.manager_finder());
+        let clusters = self.directory.parent().map(Path::to_owned).unwrap_or_default();
+        async move {
+            let ManagerLogin { address, login, .. } = manager;
+            let tunnel = tokio::task::spawn_blocking(move || SshTunnel::open_found(&login, find)).await;
+            let failed = |error: OperatorError| (address.clone(), error.message);
+            let tunnel = tunnel.map_err(|error| (address.clone(), error.to_string()))?.map_err(failed)?;
+            ManagerBackend::open(EngineLocation::Remote(tunnel), Some(&cluster), &clusters, &provider_of)
+                .await
+                .map_err(failed)
+        }
+    }
+
+    /// Returns the search for managers that a tunnel runs on its own thread. After an error, the tunnel tries again.
+    fn manager_finder(&self) -> FindManagers {
+        let (provider, logins, cluster) = (self.provider(), Logins::of(self), self.cluster.clone());
+        Arc::new(move || {
+            let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else {
+                return Vec::new();
+            };
+            runtime.block_on(async {
+                let inventory = inventory_of(&*provider, &cluster).await.unwrap_or_default();
+                let (managers, _) = logins.of_managers(inventory).await;
+                managers.into_iter().map(|manager| (manager.ip, manager.login)).collect()
+            })
+        })
+    }
+
     /// Checks that a revision fits into the user data of the first manager.
     fn check_user_data_size(&self, revision: &Revision) -> Result<(), String> {
         // As long as a real ID, and with more different characters, so that it compresses worse.
@@ -168,12 +250,15 @@ impl AwsBackend {
 
 /// A machine that is only visible through the AWS API.
 #[derive(Clone)]
-struct ApiOnlyMachine;
+struct ApiOnlyMachine {
+    /// Why its Docker Engine is not reached.
+    why: String,
+}
 
 #[async_trait]
 impl Host for ApiOnlyMachine {
     async fn state(&self) -> HostState {
-        HostState::Down(NOT_REACHABLE.to_owned())
+        HostState::Down(self.why.clone())
     }
 
     async fn boot_document(&self) -> Option<BootDocument> {
@@ -188,6 +273,6 @@ impl Host for ApiOnlyMachine {
 #[async_trait]
 impl RemoteManager for ApiOnlyMachine {
     async fn manager(&self) -> Result<ManagerEngine, String> {
-        Err(NOT_REACHABLE.to_owned())
+        Err(self.why.clone())
     }
 }

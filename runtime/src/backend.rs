@@ -70,6 +70,20 @@ pub trait ClusterBackend: Send + Sync {
         false
     }
 
+    /// Finds a manager through the provider, and returns the access through it. None if no manager runs, or if this backend reaches the
+    /// Swarm itself.
+    ///
+    /// # Errors
+    /// When the provider or none of the running managers answers.
+    async fn connect(&self) -> Result<Option<Arc<dyn ClusterBackend>>, OperatorError> {
+        Ok(None)
+    }
+
+    /// Returns the login to the manager that [`Self::connect`] found.
+    fn found_login(&self) -> Option<SshLogin> {
+        None
+    }
+
     /// Returns true if the controller of `member` can run in this process.
     fn hosts(&self, member: &Address) -> bool {
         self.only_reachable_member().is_none_or(|only| only == member)

@@ -24,7 +24,7 @@ use crate::join_service::{EventReporter, JoinService};
 use crate::machine::{ENGINE_STATE, ThisMachine, controller_file_path};
 use crate::operator::{Revision, damaged};
 use crate::providers::ProviderAccess;
-use crate::ssh_tunnel::SshTunnel;
+use crate::ssh_tunnel::{SshLogin, SshTunnel};
 use crate::state_directory::StateDirectory;
 use crate::{codes, file_name, services};
 
@@ -328,6 +328,10 @@ impl ClusterBackend for ManagerBackend {
         self.tunnel.is_some()
     }
 
+    fn found_login(&self) -> Option<SshLogin> {
+        self.tunnel.as_ref()?.found_login()
+    }
+
     async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
         let path = controller_file_path(member, name);
         match (&self.tunnel, self.managers.iter().find(|(_, address)| *address == member)) {
@@ -346,9 +350,7 @@ impl ClusterBackend for ManagerBackend {
 
     async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
         let Some(tunnel) = &self.tunnel else {
-            return Err(
-                "a manager cannot reach the others: run this on your machine, with --via ssh://USER@MANAGER".to_owned()
-            );
+            return Err("a manager cannot reach the others: run this on your own computer".to_owned());
         };
         let ip = self.managers.iter().find(|(_, address)| *address == member).map(|(ip, _)| *ip);
         tunnel.install_kitc(ip.filter(|_| member != self.member()), program, sha256).await

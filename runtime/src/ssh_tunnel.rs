@@ -1,10 +1,11 @@
 //! SSH tunnel to a manager: forwards the unix socket of its Docker Engine with the `ssh` program, and reads the files of its controller.
 //! Docker's socket is never opened on TCP.
 
+use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::{IpAddr, Ipv4Addr};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
 use std::time::Duration;
@@ -19,6 +20,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _};
 use crate::clock::{Clock as _, SystemClock};
 use crate::codes;
 use crate::error::OperatorError;
+use crate::logins::working_login;
 use crate::own_program::{INSTALL, KITC};
 
 /// Timeout for opening the tunnel: 10 s for the connection, and time for a slow login.
@@ -63,9 +65,15 @@ struct Destination {
     host: String,
     port: Option<u16>,
     socket: String,
+    /// None leaves the check of the host key to the configuration of ssh.
+    pinned: Option<PinnedKey>,
 }
 
 impl Destination {
+    fn of(login: &SshLogin) -> Result<Self, OperatorError> {
+        Ok(Self { pinned: login.pinned.clone(), ..destination(&login.url())? })
+    }
+
     /// Returns the same user, port and socket on another machine.
     fn at(&self, ip: IpAddr) -> Self {
         let host = self.host.rsplit_once('@').map_or_else(|| ip.to_string(), |(user, _)| format!("{user}@{ip}"));
@@ -75,6 +83,37 @@ impl Destination {
 
 fn ssh_program() -> OsString {
     std::env::var_os(SSH_VARIABLE).unwrap_or_else(|| "ssh".into())
+}
+
+/// Returns the command that prints the settings of ssh for `host`.
+pub(crate) fn settings_command(host: &str) -> Command {
+    let mut ssh = Command::new(ssh_program());
+    ssh.args(["-G", "--", host]);
+    ssh
+}
+
+/// The only host key that a login accepts: that of `alias` in the known hosts `file`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct PinnedKey {
+    pub(crate) alias: String,
+    pub(crate) file: PathBuf,
+}
+
+/// Makes ssh accept only the `pinned` key, whatever its configuration says. A shared connection would skip the check.
+fn require_key(ssh: &mut Command, pinned: Option<&PinnedKey>) {
+    let Some(PinnedKey { alias, file }) = pinned else { return };
+    let file = file.display().to_string().replace('%', "%%");
+    let own = [format!("HostKeyAlias={alias}"), format!("UserKnownHostsFile=\"{file}\"")];
+    let fixed = [
+        "StrictHostKeyChecking=yes",
+        "GlobalKnownHostsFile=/dev/null",
+        "UpdateHostKeys=no",
+        "CheckHostIP=no",
+        "ControlPath=none",
+    ];
+    for option in own.iter().map(String::as_str).chain(fixed) {
+        ssh.args(["-o", option]);
+    }
 }
 
 /// Options of ssh for a login to a machine. `None` leaves an option to the configuration of ssh.
@@ -88,6 +127,9 @@ pub struct SshLogin {
     user: Option<String>,
     port: Option<u16>,
     jump: Option<String>,
+    /// The host key of a login that was found through the provider.
+    #[serde(skip)]
+    pinned: Option<PinnedKey>,
 }
 
 /// Login in a file or in a manager's list of hosts, before it is checked.
@@ -136,7 +178,21 @@ impl SshLogin {
         if !is_plain(host, ":%") {
             return Err(InvalidLogin::Host(host.to_owned()));
         }
-        Self { host: host.to_owned(), user: None, port, jump: None }.with_user(user)
+        Self { host: host.to_owned(), user: None, port, jump: None, pinned: None }.with_user(user)
+    }
+
+    /// Returns the same login, which accepts only this host key.
+    pub(crate) fn with_pinned_key(self, pinned: PinnedKey) -> Self {
+        Self { pinned: Some(pinned), ..self }
+    }
+
+    pub(crate) const fn pinned_key(&self) -> Option<&PinnedKey> {
+        self.pinned.as_ref()
+    }
+
+    /// Returns the same login with `jump` as its jump host.
+    pub(crate) fn through(self, jump: &Self) -> Self {
+        Self { jump: jump.url().strip_prefix("ssh://").map(str::to_owned), ..self }
     }
 
     /// Returns the same login as another `user`, if that is set.
@@ -214,7 +270,8 @@ impl SshLogin {
     }
 
     /// Returns it as `ssh://USER@HOST:PORT`.
-    pub(crate) fn url(&self) -> String {
+    #[must_use]
+    pub fn url(&self) -> String {
         let user = self.user.as_ref().map(|user| format!("{user}@")).unwrap_or_default();
         let port = self.port.map(|port| format!(":{port}")).unwrap_or_default();
         let host = if self.host.contains(':') { format!("[{}]", self.host) } else { self.host.clone() };
@@ -238,6 +295,7 @@ impl SshLogin {
 
     fn with(&self, mut ssh: Command) -> Command {
         ssh.args(NO_CREDENTIALS).args(NO_FORWARDINGS);
+        require_key(&mut ssh, self.pinned.as_ref());
         for (option, value) in [("-l", &self.user), ("-p", &self.port.map(|it| it.to_string())), ("-J", &self.jump)] {
             ssh.args(value.iter().flat_map(|value| [option, value]));
         }
@@ -251,6 +309,19 @@ impl SshLogin {
         let mut ssh = self.command();
         ssh.arg(format!("{AS_ROOT} {line}"));
         ssh
+    }
+
+    /// Runs a command as root, and returns its output or the last line of its error output.
+    pub(crate) async fn run_as_root(&self, line: &str, input: Stdio) -> Result<Vec<u8>, String> {
+        let mut ssh = self.batch_command(&[]);
+        ssh.arg(format!("{AS_ROOT} {line}"));
+        output_of(ssh, input).await
+    }
+
+    /// Installs the `kitc` at `program`, with this SHA-256, on a machine that has none. See [`INSTALL`].
+    pub(crate) async fn install_kitc(&self, program: &Path, sha256: &str) -> Result<(), String> {
+        let file = std::fs::File::open(program).map_err(|error| format!("{}: {error}", program.display()))?;
+        self.run_as_root(&format!("sh -c '{INSTALL}' sh {KITC} {sha256} no-controller"), file.into()).await.map(drop)
     }
 }
 
@@ -270,12 +341,25 @@ pub struct SshTunnel {
     _directory: Directory,
 }
 
+/// Asks the provider for the logins to the running managers, with their private IP addresses.
+pub(crate) type FindManagers = Arc<dyn Fn() -> Vec<(IpAddr, SshLogin)> + Send + Sync>;
+
 /// Managers other than the chosen one.
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct Others {
     ips: Vec<IpAddr>,
+    /// Replaces the chosen manager and `ips`, whose public addresses change with their machines.
+    find: Option<FindManagers>,
     /// The one that is in use now. None for the chosen one.
-    current: Option<IpAddr>,
+    current: Option<(IpAddr, Destination)>,
+    /// Logins of `find` that have worked.
+    working: BTreeMap<IpAddr, SshLogin>,
+}
+
+impl std::fmt::Debug for Others {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Others").field("ips", &self.ips).field("current", &self.current).finish_non_exhaustive()
+    }
 }
 
 /// An ssh process that keeps the tunnel open.
@@ -315,8 +399,23 @@ impl SshTunnel {
         Self::open_by(&ssh_program(), to, TIME_LIMIT)
     }
 
+    /// Opens a tunnel to a manager that was found through the provider. If it ends, `find` names the managers to continue with.
+    pub(crate) fn open_found(login: &SshLogin, find: FindManagers) -> Result<Self, OperatorError> {
+        let tunnel = Self::open_at(&ssh_program(), &login.url(), Destination::of(login)?, TIME_LIMIT)?;
+        held(&tunnel.others).find = Some(find);
+        Ok(tunnel)
+    }
+
     fn open_by(program: &OsStr, to: &str, time_limit: Duration) -> Result<Self, OperatorError> {
-        let destination = destination(to)?;
+        Self::open_at(program, to, destination(to)?, time_limit)
+    }
+
+    fn open_at(
+        program: &OsStr,
+        to: &str,
+        destination: Destination,
+        time_limit: Duration,
+    ) -> Result<Self, OperatorError> {
         let port = destination.port.map(|port| format!("-p {port} ")).unwrap_or_default();
         let failed = |why: String| {
             OperatorError::new(codes::NOT_REACHABLE, format!("cannot connect to {to}: {why}"))
@@ -333,12 +432,21 @@ impl SshTunnel {
             let (program, destination, socket) = (program.to_owned(), destination.clone(), socket.clone());
             let others = Arc::clone(&others);
             move || {
-                let ips = held(&others).ips.clone();
-                let all = std::iter::once(None).chain(ips.into_iter().map(Some));
-                all.into_iter().find_map(|ip| {
-                    let to = ip.map_or_else(|| destination.clone(), |ip| destination.at(ip));
-                    let (line, _) = SshProcess::open(&program, &to, &socket, time_limit).ok()?;
-                    held(&others).current = ip;
+                let find = held(&others).find.clone();
+                let managers: Vec<Option<(IpAddr, Destination)>> = match find {
+                    Some(find) => find()
+                        .iter()
+                        .filter_map(|(ip, login)| Some(Some((*ip, Destination::of(login).ok()?))))
+                        .collect(),
+                    None => {
+                        let ips = held(&others).ips.clone();
+                        std::iter::once(None).chain(ips.into_iter().map(|ip| Some((ip, destination.at(ip))))).collect()
+                    }
+                };
+                managers.into_iter().find_map(|manager| {
+                    let to = manager.as_ref().map_or(&destination, |(_, to)| to);
+                    let (line, _) = SshProcess::open(&program, to, &socket, time_limit).ok()?;
+                    held(&others).current = manager;
                     Some(line)
                 })
             }
@@ -371,11 +479,18 @@ impl SshTunnel {
     /// Returns the other manager that is in use now, if the chosen one does not answer.
     #[must_use]
     pub fn fallback_manager(&self) -> Option<IpAddr> {
-        held(&self.others).current
+        held(&self.others).current.as_ref().map(|(ip, _)| *ip)
     }
 
     fn end(&self) -> Destination {
-        self.fallback_manager().map_or_else(|| self.destination.clone(), |ip| self.destination.at(ip))
+        held(&self.others).current.as_ref().map_or(&self.destination, |(_, to)| to).clone()
+    }
+
+    /// Returns the login to the manager that is in use now, if it was found through the provider.
+    pub(crate) fn found_login(&self) -> Option<SshLogin> {
+        let Destination { host, port, pinned, .. } = self.end();
+        let (user, name) = host.split_once('@').map_or((None, &*host), |(user, name)| (Some(user), name));
+        Some(SshLogin::direct(name, user, port).ok()?.with_pinned_key(pinned?))
     }
 
     /// Returns the manager's Docker Engine.
@@ -407,8 +522,29 @@ impl SshTunnel {
         self.run(ip, &format!("sh -c '{INSTALL}' sh {KITC} {sha256}"), file.into()).await.map(|_| ())
     }
 
-    /// Runs a command as root on the manager at `ip`, with the manager of this tunnel as the jump host; or else on that one.
+    /// Runs a command as root on the manager at `ip`, with a login of the provider.
+    async fn run_found(&self, find: FindManagers, ip: IpAddr, command: &str, input: Stdio) -> Result<Vec<u8>, String> {
+        // After an error, the next call searches again: the machine may have been replaced.
+        let known = held(&self.others).working.remove(&ip);
+        let login = match known {
+            Some(login) => login,
+            None => {
+                let managers = tokio::task::spawn_blocking(move || find()).await.map_err(|error| error.to_string())?;
+                working_login(managers.into_iter().filter(|(at, _)| *at == ip).map(|(_, login)| login).collect())
+                    .await?
+            }
+        };
+        let output = login.run_as_root(command, input).await?;
+        held(&self.others).working.insert(ip, login);
+        Ok(output)
+    }
+
+    /// Runs a command as root on the manager at `ip`, or else on that of this tunnel. With `--via`, the latter is the jump host.
     async fn run(&self, ip: Option<IpAddr>, command: &str, input: Stdio) -> Result<Vec<u8>, String> {
+        let find = held(&self.others).find.clone();
+        if let Some((find, ip)) = find.zip(ip) {
+            return self.run_found(find, ip, command, input).await;
+        }
         let end = self.end();
         let mut ssh = ssh_to(&self.program, &end);
         let mut there = end.host.clone();
@@ -476,7 +612,10 @@ impl SshProcess {
         let mut command = ssh_to(program, to);
         command.args(["-o", "ExitOnForwardFailure=yes"]);
         command.arg("-L").arg(format!("{}:{}", socket.display(), to.socket));
-        command.args(["--", &to.host, &format!("echo {OPEN:?} && date +%s && exec cat")]);
+        // A session keeps the groups of its start, so one that begins while a machine boots could never open the socket.
+        let check = format!("test -w {0} || echo 'cannot open {0}' >&2; test -w {0} && ", to.socket);
+        let check = if to.pinned.is_some() { &check } else { "" };
+        command.args(["--", &to.host, &format!("{check}echo {OPEN:?} && date +%s && exec cat")]);
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut ssh = command.spawn().map_err(|error| format!("cannot run {}: {error}", program.to_string_lossy()))?;
         let pipes = (ssh.stdin.take(), ssh.stdout.take(), ssh.stderr.take());
@@ -547,6 +686,7 @@ pub(crate) async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> 
 fn ssh_to(program: &OsStr, destination: &Destination) -> Command {
     let mut command = Command::new(program);
     command.args(NO_CREDENTIALS);
+    require_key(&mut command, destination.pinned.as_ref());
     batch_mode(&mut command);
     if let Some(port) = destination.port {
         command.args(["-p", &port.to_string()]);
@@ -598,7 +738,7 @@ fn destination(to: &str) -> Result<Destination, OperatorError> {
         return Err(wrong("the user, host or path is empty, or has unsupported characters"));
     }
     let host = user.map_or_else(|| name.to_owned(), |user| format!("{user}@{name}"));
-    Ok(Destination { host, port, socket })
+    Ok(Destination { host, port, socket, pinned: None })
 }
 
 fn private_directory() -> io::Result<Directory> {
@@ -616,7 +756,7 @@ pub(crate) mod tests {
     #[test]
     fn destination_is_parsed() {
         let is = |to: &str, host: &str, port: Option<u16>, socket: &str| {
-            let expected = Destination { host: host.to_owned(), port, socket: socket.to_owned() };
+            let expected = Destination { host: host.to_owned(), port, socket: socket.to_owned(), pinned: None };
             assert_eq!(destination(to).unwrap(), expected, "{to}");
         };
         is("ssh://admin@172.31.16.101", "admin@172.31.16.101", None, DEFAULT_SOCKET);
@@ -681,6 +821,17 @@ pub(crate) mod tests {
         }
         let mut tunnel = ssh_to(OsStr::new("ssh"), &destination("ssh://m1").unwrap());
         assert!(settings_of(tunnel.arg("m1"), configuration).contains("\nforwardagent no\n"));
+    }
+
+    #[test]
+    fn pinned_key_overrides_the_configuration() {
+        let pinned = PinnedKey { alias: "i-1".to_owned(), file: "/a b/100%/i-1".into() };
+        let login = SshLogin::parse("ssh://admin@10.0.0.21").unwrap().with_pinned_key(pinned);
+        let settings =
+            settings_of(&login.command(), "StrictHostKeyChecking no\nUserKnownHostsFile /dev/null\nHostKeyAlias any\n");
+        for setting in ["stricthostkeychecking true", "hostkeyalias i-1", "userknownhostsfile /a b/100%/i-1"] {
+            assert!(settings.lines().any(|line| line == setting), "{setting}: {settings}");
+        }
     }
 
     #[test]

@@ -56,10 +56,10 @@ function causes({ state, controller_error }) {
 }
 
 function nodes(state) {
-  const all = ["name", "role", "status", "ip", "type", "machine", "volume", "age"];
+  const all = ["name", "role", "status", "ip", "public_ip", "type", "machine", "volume", "age"];
   const names = all.filter((name) => state.rows.some((row) => row[name] !== "-"));
   const table = make("table"), head = make("thead"), body = make("tbody"), titles = make("tr");
-  for (const name of names) titles.append(make("th", "", name.toUpperCase()));
+  for (const name of names) titles.append(make("th", "", name.replace("_", " ").toUpperCase()));
   head.append(titles);
   for (const node of state.rows) {
     const row = make("tr", node.ready ? "ready" : /^NotReady/.test(node.status) ? "not-ready" : /^Unknown/.test(node.status) ? "unknown" : "pending");
@@ -67,8 +67,8 @@ function nodes(state) {
       const cell = make(name === "name" ? "th" : "td", name);
       if (name === "status") cell.append(make("span", "", node.status));
       else cell.textContent = clean(node[name]);
-      if (["ip", "machine", "volume"].includes(name)) cell.classList.add("mono");
-      if (name !== "name") cell.dataset.label = name.toUpperCase();
+      if (["ip", "public_ip", "machine", "volume"].includes(name)) cell.classList.add("mono");
+      if (name !== "name") cell.dataset.label = name.replace("_", " ").toUpperCase();
       row.append(cell);
     }
     body.append(row);

@@ -56,7 +56,8 @@ impl Account {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
         command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
         command.env("KIT_PARAM_NAME", &self.name).env("KIT_PARAM_SSH_KEY", &self.name);
-        command.env("KIT_PARAM_ADMINS", "203.0.113.0/24");
+        // The machines do not exist, so no login may leave this computer.
+        command.env("KIT_PARAM_ADMINS", "203.0.113.0/24").env("KIT_SSH", "false");
         command
     }
 
@@ -129,7 +130,7 @@ fn plan_reports_only_conflicting_resources() {
     let Some(account) = Account::of("plan") else { return };
     let others = account.by_hand(
         "vpc = ec2.create_vpc(CidrBlock='172.31.0.0/16')['Vpc']['VpcId']
-subnet = ec2.create_subnet(VpcId=vpc, CidrBlock='172.31.16.0/20')['Subnet']['SubnetId']
+subnet = ec2.create_subnet(VpcId=vpc, CidrBlock='172.31.16.0/20', AvailabilityZone='us-east-1a')['Subnet']['SubnetId']
 print(vpc, subnet, launch(subnet, '172.31.16.101'), launch(subnet, '172.31.16.102'))",
     );
     let shown = account.plan();
@@ -152,8 +153,9 @@ lab('calls-clear')",
     let conflict = format!("IP address is in use by instance {}", unmanaged[0]);
     assert!(shown.lines().any(|line| line.contains("managers.m2") && line.contains(&conflict)), "{shown}");
     assert!(is_silent(&shown), "{shown}");
-    let calls = account.by_hand("print(*[call['action'] for call in json.loads(lab('calls'))])");
-    let reads = |call: &String| call.starts_with("Describe") || call.starts_with("iam:Get");
+    let calls = account
+        .by_hand("print(*[call['action'] for call in json.loads(lab('calls')) if 'DryRun' not in call['params']])");
+    let reads = |call: &String| call.starts_with("Describe") || call.contains(":Get");
     assert!(!calls.is_empty() && calls.iter().all(reads), "a plan changes nothing: {calls:?}");
 }
 
@@ -184,8 +186,66 @@ fn running_cluster_is_changed_only_through_a_manager() {
     assert_eq!(account.form()["kind"], "summary");
     for command in [&["apply", "--yes"][..], &["apply", "--yes", "--no-follow"], &["commit", "--yes"], &["plan"]] {
         let error = account.error_of(&[command, &["cluster.kit", "--set", "admins=198.51.100.0/24"]].concat());
-        assert!(error.contains("KIT8030") && error.contains("--via ssh://USER@172.31.16.101"), "{error}");
+        assert!(
+            error.contains("KIT8030") && error.contains("managers.m1: its console output has no host key"),
+            "{error}"
+        );
     }
+}
+
+#[test]
+fn credentials_of_sso_and_login_work() {
+    let Some(account) = Account::of("sso") else { return };
+    let home = account.directory.path();
+    let write = |path: String, text: &str| {
+        std::fs::create_dir_all(home.join(&path).parent().expect("a directory")).expect("created");
+        std::fs::write(home.join(path), text).expect("written");
+    };
+    let session = "arn:aws:iam::123456789012:user/ops";
+    let sso = "sso_start_url = https://sso.example/start\nsso_region = us-east-1\nsso_account_id = 123456789012\nsso_role_name = ops";
+    write(".aws/config".to_owned(), &format!("[profile sso]\n{sso}\n[profile login]\nlogin_session = {session}\n"));
+    // The AWS CLI names its caches by the SHA-1 of the start URL, and by the SHA-256 of the session.
+    let expiry = r#""expiresAt": "2100-01-01T00:00:00Z""#;
+    write(
+        ".aws/sso/cache/98df91031e87f97bfc088c045be6442dc5d70b2a.json".to_owned(),
+        &format!(r#"{{"accessToken": "lab", {expiry}}}"#),
+    );
+    let keys = format!(
+        r#"{{"accessKeyId": "lab", "secretAccessKey": "lab", "sessionToken": "lab", "accountId": "123456789012", {expiry}}}"#
+    );
+    let token = format!(
+        r#"{{"accessToken": {keys}, "tokenType": "aws_sigv4", "refreshToken": "lab", "clientId": "lab", "dpopKey": "lab"}}"#
+    );
+    let hash = kit_graph::sha256_hex(session.as_bytes());
+    write(format!(".aws/login/cache/{}.json", hash.trim_start_matches("sha256:")), &token);
+    for profile in ["sso", "login"] {
+        let mut plan = account.command(&["plan", "cluster.kit"]);
+        plan.env_remove("AWS_ACCESS_KEY_ID")
+            .env_remove("AWS_SECRET_ACCESS_KEY")
+            .env("AWS_EC2_METADATA_DISABLED", "true");
+        let output = plan.env("HOME", home).env("AWS_PROFILE", profile).output().expect("kitc starts");
+        assert!(output.status.success(), "{profile}: {output:?}");
+    }
+}
+
+#[test]
+fn trace_has_each_request_and_no_account() {
+    let Some(account) = Account::of("trace") else { return };
+    account.by_hand("lab('calls-clear'); lab('fault', dict(action='RunInstances', code='Blocked', status=400))");
+    let mut apply = account.command(&["apply", "cluster.kit", "--yes"]);
+    let error = String::from_utf8(apply.env("KIT_TRACE", "trace").output().expect("kitc starts").stderr).expect("text");
+    assert!(error.contains("Blocked") && error.contains("contact AWS Support"), "{error}");
+    let trace = std::fs::read_to_string(account.directory.path().join("trace")).expect("a trace");
+    let requests: Vec<serde_json::Value> =
+        trace.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect();
+    assert_eq!(account.by_hand("print(len(json.loads(lab('calls'))))"), [requests.len().to_string()]);
+    let launch = requests.last().expect("a request");
+    assert_eq!(
+        (&launch["action"], &launch["status"], &launch["code"]),
+        (&"RunInstances".into(), &400.into(), &"Blocked".into())
+    );
+    assert!(["timestamp", "token", "request_id"].iter().all(|field| launch[field].is_string()), "{launch}");
+    assert!(!trace.contains("123456789012") && !trace.contains("UserData"), "{trace}");
 }
 
 #[test]

@@ -72,27 +72,22 @@ perfmon bpf checkpoint_restore"
   done
 }
 
-# ssh_without_sshd PATH : writes a replacement for ssh that reaches the hypervisor's machines, which have no sshd. Sets KIT_SSH to it.
-ssh_without_sshd() {
-  cat >"$1" <<'SSH'
-#!/bin/bash
-way=''
-while [ $# -gt 0 ]; do
-  case $1 in
-    -L) way=$2; shift 2 ;;
-    -o | -p) shift 2 ;;
-    --) host=${2#*@} run=$3; break ;;
-    *) shift ;;
-  esac
-done
-for i in $(docker ps -q --filter label=kit.lab.instance); do
-  [ "$(docker inspect -f '{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}' "$i")" = "$host" ] || continue
-  [ -z "$way" ] || ln -s "/proc/$(docker inspect -f '{{.State.Pid}}' "$i")/root/run/docker.sock" "${way%%:*}"
-  exec docker exec -i "$i" sh -c "$run"
-done
-echo "no machine at $host" >&2
-exit 1
-SSH
-  chmod +x "$1"
-  export KIT_SSH=$1
+# as_operator COMMAND... : runs a command on the operator's computer of the hypervisor, which cannot reach private addresses.
+as_operator() { "$LAB_HOME/hypervisor" operator "$@"; }
+
+# Gives the operator's ssh a jump host, or Session Manager for a pattern of instance IDs.
+use_proxy_for() { # PATTERN
+  printf 'Host %s\n  ProxyCommand %s jump %%h %%p\n' "$1" "$LAB_HOME/hypervisor" >"$LAB_DIR/hypervisor/ssh/config"
+}
+
+# Limits the lab's access key to the policies that `kitc iam` prints for the operator and the administrator. The key `root` has no limit.
+use_policies_of() { # FILE ARGUMENT... : needs $kitc and $dir
+  local who
+  for who in operator administrator; do AWS_ACCESS_KEY_ID=root "$kitc" iam "$@" --of $who >"$dir/$who.json" || return; done
+  "$LAB_HOME/hypervisor" ctl policies lab "$dir/operator.json" "$dir/administrator.json" >/dev/null
+}
+
+# Prints the calls that IAM has denied, and fails if there are any. `kitc destroy` tries to delete secrets even if the file has none.
+no_call_denied() {
+  ! "$LAB_HOME/hypervisor" ctl denied | grep 'not authorized' | grep -v 'user/lab .* secretsmanager:DeleteSecret' | sort -u | grep .
 }

@@ -6,6 +6,7 @@ mod cluster_tests;
 mod requires;
 mod resource_cycles;
 mod state_size;
+pub(super) mod subnets;
 
 use std::collections::BTreeSet;
 use std::hash::BuildHasherDefault;
@@ -122,6 +123,7 @@ impl<'a> Evaluator<'a> {
         self.declarations(0, provider);
         self.duplicate_addresses();
         self.check_state_size();
+        self.check_subnets(provider);
         for (index, module) in (0..).zip(&program.modules).filter(|(_, module)| !module.is_component) {
             self.requires(index, &module.requires, &[], None);
             if index > 0 && !module.is_std {
@@ -195,6 +197,7 @@ impl<'a> Evaluator<'a> {
         if self.program.component(config.def).is_none() {
             self.same_provider(config.def, origin, provider);
             self.complete(&config.fields, config.def, origin, None);
+            self.note_subnet(resource, config, origin);
             return;
         }
         self.missing_fields(&config.fields, config.def, origin, None);

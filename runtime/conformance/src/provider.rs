@@ -28,6 +28,8 @@ pub trait CloudWorld: Send + Sync {
     fn volume(&self) -> Arc<Properties>;
     /// Returns a free IP address. The first `number` is 1.
     fn ip(&self, number: u8) -> IpAddr;
+    /// Gives another cluster a machine in the same network, if the provider looks for conflicts only in a cluster's own networks.
+    fn share_network_with(&self, _other: &ClusterUid) {}
     /// Waits for this time.
     async fn pass(&self, ms: u64);
     /// Maximum time until a listing shows a change.
@@ -375,6 +377,7 @@ pub async fn listing_has_only_its_own_cluster(world: &impl CloudWorld) {
 pub async fn machine_of_another_cluster_is_unmanaged(world: &impl CloudWorld) {
     running(world, "a", 1).await;
     let ip = world.ip(1);
+    world.share_network_with(&"other".into());
     let seen = world.provider().list(&"other".into(), &[ip]).await.expect("a listing");
     assert_eq!(seen.unmanaged.iter().map(|other| other.ip).collect::<Vec<_>>(), [ip]);
     assert!(list(world).await.unmanaged.is_empty());

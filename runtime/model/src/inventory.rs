@@ -109,6 +109,9 @@ pub struct Details {
     pub size: Option<String>,
     /// Creation time in milliseconds since 1970.
     pub created_wall_ms: Option<u64>,
+    /// Public address of a running machine.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public_ip: Option<IpAddr>,
 }
 
 /// Write-once tags of a machine or volume, set when it is created.

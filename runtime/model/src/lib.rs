@@ -74,7 +74,8 @@ pub use swarm::{
 };
 pub use ticket::{CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey};
 pub use traits::{
-    Admission, LeaderDetector, NewHost, Provider, ProviderError, StateStore, StepLog, SwarmControl, VOLUME,
+    Admission, LeaderDetector, NewHost, Provider, ProviderError, StateStore, StepLog, SwarmControl, TRACE_TARGET,
+    VOLUME,
 };
 pub use wording::Wording;
 pub use workload::{

@@ -11,7 +11,7 @@ use kit_graph::{Instance, Secrets};
 use crate::action::{Call, MachineRequest, Outcome};
 use crate::boot::BootDocument;
 use crate::cluster_state::{ClusterState, Versioned};
-use crate::identity::{Address, ClusterUid, RevisionId};
+use crate::identity::{Address, ClusterUid, MachineId, RevisionId};
 use crate::inventory::{ClusterClaim, Inventory, Snapshot};
 use crate::spec::Spec;
 use crate::store::{CommitResult, StateVersion, StoreError};
@@ -20,6 +20,10 @@ use crate::ticket::JoinCredentials;
 
 /// Final check of a provider before it sends a signed request. An error has the reason why the request must not be sent.
 pub type Admission<'a> = &'a (dyn Fn() -> Result<(), String> + Send + Sync);
+
+/// Target of the `tracing` events with which a provider records each request. `KIT_TRACE` writes them to a file for bug reports, so
+/// they have no secrets, user data or account IDs.
+pub const TRACE_TARGET: &str = "kit::trace";
 
 /// Error of a provider query.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -95,9 +99,24 @@ pub trait Provider: Send + Sync {
         false
     }
 
-    /// Checks that machines can be created, without creating one. Returns the first that cannot, and the reason.
-    async fn check_machines(&self, _machines: &[MachineRequest]) -> Result<(), (Address, String)> {
+    /// Checks that machines of `spec` can be created, without creating one. Returns the first that cannot, and the reason.
+    async fn check_machines(&self, _spec: &Spec, _machines: &[MachineRequest]) -> Result<(), (Address, String)> {
         Ok(())
+    }
+
+    /// Returns warnings about the creation of a cluster, such as a permission that the caller lacks. Changes nothing.
+    async fn check_new_cluster(&self, _spec: &Spec) -> Vec<String> {
+        Vec::new()
+    }
+
+    /// Returns what a person must do about an error with this code. None if it can end by itself, or is not known.
+    fn remedy(&self, _code: &str) -> Option<&'static str> {
+        None
+    }
+
+    /// Returns the end of a machine's console output. Empty by default: other providers reach their machines without it.
+    async fn console_output(&self, _machine: &MachineId) -> Result<String, ProviderError> {
+        Ok(String::new())
     }
 
     /// Checks the hosts of `spec` that exist without Kit, and describes what Kit does to each new one. Changes nothing.

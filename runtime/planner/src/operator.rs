@@ -7,8 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use kit_model::{
-    Action, Address, Approval, BlockedCondition, ClusterState, ClusterUid, Condition, Generation, Inventory, MachineId,
-    MachineState, ManagerState, MemberSpec, Now, Plan, ResourceSpec, Spec, Step, SwarmView, Token, VolumeState,
+    Action, Address, Approval, BlockedCondition, ClusterState, ClusterUid, Condition, Generation, Inventory, Machine,
+    MachineId, MachineState, ManagerState, MemberSpec, Now, Plan, ResourceSpec, Spec, Step, SwarmView, Token,
+    VolumeState,
 };
 
 use crate::observed::ObservedState;
@@ -220,6 +221,12 @@ fn first_manager_step(
     let observed = ObservedState::new(spec, inventory, &swarm);
     retries.note_created(|address, token| observed.created_with(address, token));
     let member = observed.member(address);
+    // A machine that cannot initialize the Swarm has no leader to replace it. On a host, its `setup` may still run.
+    let is_outdated = |machine: &&Machine| machine.ownership.content != seed.content && !inventory.self_reported;
+    if let Some(machine) = member.live().filter(is_outdated).find(|it| it.state != MachineState::ShuttingDown) {
+        let why = format!("{} has not initialized the Swarm, and its configuration changed", machine.id);
+        return unless_pending(address, Action::TerminateMachine { machine: machine.id.clone() }, why, retries, now);
+    }
     match repair::next_step(member, seed.ip, seed.volume.is_some(), inventory)? {
         RepairStep::Send(action, why) => return Ok(Some((action, why))),
         RepairStep::Done => {

@@ -82,6 +82,25 @@ fn operator_leaves_a_formed_cluster_to_its_leader() {
     assert!(bootstrap(&cluster).steps.is_empty());
 }
 
+/// Its `setup` was wrong, and the operator corrected the file.
+#[test]
+fn first_manager_of_an_earlier_file_is_replaced_before_the_swarm_exists() {
+    let mut cluster = TestCluster::new();
+    cluster.apply("healthy managers.m1 managers.m2 managers.m3");
+    cluster.inventory.machines.truncate(1);
+    cluster.inventory.volumes.iter_mut().for_each(|volume| volume.formed = false);
+    let actions = |cluster: &TestCluster| {
+        let (spec, mut retries) = (&cluster.specs["A"], RetryTracker::default());
+        let plan = bootstrap(spec, &UID.into(), &cluster.inventory, &mut retries, Now::default());
+        Vec::from_iter(plan.steps.into_iter().map(|step| step.action))
+    };
+    assert_eq!(actions(&cluster), []);
+    cluster.inventory.machines[0].ownership.content = "earlier".into();
+    assert_eq!(actions(&cluster), [Action::TerminateMachine { machine: cluster.inventory.machines[0].id.clone() }]);
+    cluster.inventory.volumes[0].formed = true;
+    assert_eq!(actions(&cluster), [], "the leader updates a running Swarm");
+}
+
 #[test]
 fn failing_first_manager_is_recreated_with_backoff() {
     let mut cluster = TestCluster::new();

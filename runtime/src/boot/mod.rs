@@ -29,13 +29,13 @@ use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_ne
 use kit_swarm::{Engine, EngineError, SwarmMembership};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::codes;
 use crate::error::OperatorError;
 use crate::event_log::EventSink;
 use crate::file_lock::FileLock;
 use crate::machine::{ThisMachine, boot_document_at};
 use crate::mounts::is_mounted;
 use crate::services::{self, Service, Services, Storage};
+use crate::{codes, console};
 use disk::Disk;
 pub(crate) use host::{HOST_RECORD, Installation};
 use host_keys::HostKeys;
@@ -80,6 +80,9 @@ const BOOT: &str = "kit-boot";
 /// The user data of the machine, next to its boot document. It checks the hash of `kitc`, and fetches it again if that is wrong.
 const USER_DATA: &str = "start";
 
+/// File next to the boot document in which the user data has written the image's default user.
+const DEFAULT_USER: &str = "user";
+
 /// Kind of events about SSH host keys.
 const HOST_KEYS: &str = "boot-host-keys";
 
@@ -106,6 +109,8 @@ pub struct BootPaths {
     pub engine_config: PathBuf,
     /// Directory of sshd's keys.
     pub ssh: PathBuf,
+    /// The console, whose output operators read through the provider.
+    pub console: PathBuf,
     /// Directory of systemd's unit files.
     pub units: PathBuf,
     /// A directory in memory, for secrets while `setup` runs.
@@ -125,6 +130,7 @@ impl BootPaths {
             state: at("data"),
             engine_config: at("daemon.json"),
             ssh: at("ssh"),
+            console: at("console"),
             units: at("units"),
             run: at("run"),
             socket: at("docker.sock"),
@@ -169,13 +175,18 @@ pub async fn boot_machine(
         force_new_cluster,
         has_reported: false,
     };
+    machine.write_to_console(console::BOOTING);
     let Some(booted) = until_interrupted(machine.boot_alone(), interrupted, disk::wait_for_mkfs()).await else {
         return Ok(None);
     };
     match &booted {
-        Ok(booted) => machine.steps.end(booted.changed),
+        Ok(booted) => {
+            machine.steps.end(booted.changed);
+            machine.write_to_console(console::BOOTED);
+        }
         Err(error) => {
             machine.steps.failed(error);
+            machine.write_to_console(&format!("{}{}", console::BOOT_FAILED, error.in_one_line()));
             // The report of a stateful service, or one about the Swarm state, says more, and must not be replaced.
             if !machine.has_reported && machine.document.data.is_none() {
                 machine.report_stage(BootStage::Failed(error.message.clone())).await;
@@ -281,6 +292,7 @@ impl Machine<'_> {
             return Err(error);
         }
         self.check_storage(&entry).await?;
+        self.add_user_to_docker().await;
         if let SwarmEntry::Init | SwarmEntry::Join = entry {
             self.check_firewall().await?;
         }
@@ -297,6 +309,23 @@ impl Machine<'_> {
         self.watch_rebalance().await;
         self.report_health().await;
         Ok(Booted { changed: self.steps.changed(), node })
+    }
+
+    /// Writes to the console of a machine with user data. The operators of other machines reach them without it.
+    fn write_to_console(&self, message: &str) {
+        if self.paths.document.with_file_name(USER_DATA).exists() {
+            console::write(&self.paths.console, message);
+        }
+    }
+
+    /// Lets the image's default user open Docker's socket, as `kitc` and `DOCKER_HOST` do over SSH. That user can become root anyway.
+    async fn add_user_to_docker(&self) {
+        let Ok(user) = fs::read_to_string(self.paths.document.with_file_name(DEFAULT_USER)) else { return };
+        let mut usermod = std::process::Command::new("usermod");
+        usermod.args(["-aG", "docker", "--", user.trim()]);
+        if let Err(why) = crate::ssh_tunnel::output_of(usermod, std::process::Stdio::null()).await {
+            self.steps.warn("boot-engine", format!("cannot add {} to the group docker: {why}", user.trim()));
+        }
     }
 
     /// True on a host that Kit did not create.
@@ -504,6 +533,8 @@ impl Machine<'_> {
         let settled = self.paths.document.with_file_name(HOST_KEYS_SETTLED);
         let is_new = !settled.exists();
         if is_new && keys.take_over().map_err(|error| error.to_string())? {
+            let key = fs::read_to_string(self.paths.ssh.join("ssh_host_ed25519_key.pub")).unwrap_or_default();
+            self.write_to_console(&format!("{}{key}", console::HOST_KEY));
             self.services.renew_ssh().await?;
             self.steps.did(HOST_KEYS, "restored the SSH host keys of the previous machine".to_owned());
         }

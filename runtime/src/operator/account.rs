@@ -32,20 +32,10 @@ impl Operator {
         let cluster = self.backend.cluster();
         let why =
             format!("cannot compare the file with cluster {cluster}: only its managers know the committed revision");
-        let inventory = match self.cluster_claim().await {
-            Ok(Some(cluster_claim)) => self.list(&cluster_claim.uid, Some(spec)).await.ok(),
-            _ => None,
-        };
-        let running = inventory.iter().flat_map(|inventory| {
-            let is_manager = |it: &&Machine| inventory.volume_of(&it.ownership.address).is_some_and(|it| it.formed);
-            inventory.machines.iter().filter(is_manager).filter(|machine| machine.state == MachineState::Running)
-        });
-        let help = match running.filter_map(|machine| machine.ip).min() {
-            Some(ip) => format!("run the same command with `--via ssh://USER@{ip}`, or with that manager's public address"),
-            None => "run the same command with `--via ssh://USER@MANAGER`; if no manager runs, `kitc recover FILE` starts them"
-                .to_owned(),
-        };
-        OperatorError::new(codes::NOT_REACHABLE, why).with_help(format!("nothing was committed; {help}"))
+        let causes = self.reach_for(Some(spec)).await.err().map(|error| error.causes).unwrap_or_default();
+        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
+            "nothing was committed. `kitc explain KIT8030` says what a login needs; `kitc recover` starts managers that are down",
+        )
     }
 
     /// Waits until all resources and machines exist, and the managers have joined the Swarm.
@@ -88,8 +78,9 @@ impl Operator {
             "{} has only its managers so far: the whole configuration does not fit into the user data of the first machine",
             self.backend.cluster()
         );
-        Err(OperatorError::new(codes::BEGUN_IN_PART, why)
-            .with_help("to create the other groups, add `--via ssh://USER@MANAGER` to the same command"))
+        Err(OperatorError::new(codes::BEGUN_IN_PART, why).with_help(
+            "to create the other groups, run the same command again on a computer that can log in to a manager",
+        ))
     }
 
     async fn follow_through_provider(
@@ -120,9 +111,8 @@ impl Operator {
                     }
                     Err(address) => {
                         let why = format!("the machine of {address} was created from another revision");
-                        return Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, why).with_help(
-                            "a running cluster is changed through a manager: add `--via ssh://USER@MANAGER`",
-                        ));
+                        return Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
+                            .with_help("run the same command again on a computer that can log in to a manager"));
                     }
                 },
                 Err(error) => {
@@ -133,7 +123,7 @@ impl Operator {
             if Instant::now() >= deadline {
                 let why = format!("the cluster is not up to date after {} s: {waits}", time_limit.as_secs());
                 return Err(OperatorError::new(codes::NOT_CONVERGED, why)
-                    .with_help("the managers continue; `kitc status --via ssh://USER@MANAGER` shows the reason"));
+                    .with_help("the managers continue; `kitc status` shows the reason"));
             }
             sleep(POLL_INTERVAL).await;
         }

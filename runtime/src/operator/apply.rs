@@ -19,6 +19,7 @@ use kit_swarm::failpoints::{Point, fail_point};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::author::author;
+use super::boots::BootWatch;
 use super::change::Changed;
 use super::follow::targets_of;
 use super::{Operator, Progress, Reached};
@@ -75,7 +76,7 @@ impl Operator {
         let mut given = false;
         let mut created_first_manager = false;
         let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
-        let mut attempts = RetryTracker::default();
+        let (mut attempts, mut boots) = (RetryTracker::default(), BootWatch::default());
         loop {
             match self.list(&uid, Some(&revision.spec)).await {
                 // Checked before each request: once the Swarm is initialized, the operator creates nothing more.
@@ -89,10 +90,17 @@ impl Operator {
                 Ok(inventory) => {
                     if let (false, Some(seed)) = (given, revision.spec.seed()) {
                         self.backend.set_first_revision(&seed.address, revision).await?;
+                        if self.backend.is_provider_api_only() {
+                            self.note_first_revision(&revision.spec.revision);
+                        }
                         given = true;
                     }
                     let now = self.backend.clock_now();
-                    let plan = kit_planner::bootstrap(&revision.spec, &uid, &inventory, &mut attempts, now);
+                    let mut plan = kit_planner::bootstrap(&revision.spec, &uid, &inventory, &mut attempts, now);
+                    // The operator may have corrected the file since an earlier attempt, such as the addresses in a firewall.
+                    let changes = kit_planner::update_resources(&revision.spec, &revision.spec, &uid, &inventory).steps;
+                    let is_change = |step: &Step| matches!(step.action, Action::CreateResource { changes: true, .. });
+                    plan.steps.splice(..0, changes.into_iter().filter(is_change));
                     // Members count once they are ready, which is later.
                     let done = inventory.resources.iter().filter(|live| live.ready).count();
                     let mut sends = false;
@@ -106,7 +114,9 @@ impl Operator {
                     }
                     if plan.steps.is_empty() {
                         waits_for = first_condition(&plan, &inventory).unwrap_or(waits_for);
-                        if Instant::now() >= next_boot_check && !has_hosts(&revision.spec.provider.kind) {
+                        if self.backend.is_provider_api_only() {
+                            boot_error = self.watch_boots(&revision.spec, &inventory, &mut boots, progress).await?;
+                        } else if Instant::now() >= next_boot_check && !has_hosts(&revision.spec.provider.kind) {
                             boot_error = self.first_boot_error(&plan).await;
                             next_boot_check = Instant::now() + BOOT_CHECK_EVERY;
                         }
@@ -131,8 +141,7 @@ impl Operator {
                 let waits_for = self.translate(&waits_for);
                 return Err(OperatorError::new(codes::NOT_FORMED, format!("{message}; waiting for {waits_for}"))
                     .with_help(if self.backend.is_provider_api_only() {
-                        "run the same command again to continue; if the first manager runs, its console output and its \
-                         `journalctl -u kit-boot` show the errors of its boot"
+                        "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
                     } else {
                         "run the same command again to continue"
                     }));
@@ -169,9 +178,10 @@ impl Operator {
     ) -> Result<bool, OperatorError> {
         let Some(outcome) = self.send(uid, step, attempts, progress).await else { return Ok(false) };
         if let Outcome::Refused(error) = &outcome
-            && matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
+            && (matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
+                || self.backend.provider().remedy(&error.code).is_some())
         {
-            let refusal = step_refused(step, error);
+            let refusal = self.with_remedy(step_refused(step, error), &error.code);
             return Err(OperatorError { message: self.translate(&refusal.message), ..refusal });
         }
         *waits_for = format!("{}: {}", step.address, step.action.verb());

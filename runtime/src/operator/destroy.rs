@@ -145,8 +145,8 @@ impl Operator {
     ) -> Result<Destroyed, OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.nothing_left())?;
         check_volumes(volumes, &self.list_complete(&cluster_claim.uid, spec).await?)?;
-        self.stop_healing(&cluster_claim.uid, spec, progress).await?;
-        let machines = self.tear_down(&cluster_claim.uid, spec, progress).await?;
+        let managers = self.stop_healing(&cluster_claim.uid, spec, progress).await?;
+        let machines = managers + self.tear_down(&cluster_claim.uid, spec, progress).await?;
         let (removed, kept) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
         if kept.is_empty() {
             // While a volume exists, the name stays claimed: a new cluster with this name could not use the volume.
@@ -219,7 +219,13 @@ impl Operator {
     }
 
     /// Commits the destruction, and waits until the last lease has expired. If no manager runs, nothing can be committed or repaired.
-    async fn stop_healing(&self, uid: &ClusterUid, spec: &Spec, progress: &dyn Progress) -> Result<(), OperatorError> {
+    /// If none answers, they are terminated; returns their number.
+    async fn stop_healing(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<usize, OperatorError> {
         let mut managers = BTreeSet::new();
         // One listing may lack a manager whose controller would repair the cluster during its destruction.
         for listing in 0..CONFIRMING_LISTINGS {
@@ -233,7 +239,7 @@ impl Operator {
                 break;
             }
             if inventory.strong || listing + 1 == CONFIRMING_LISTINGS {
-                return Ok(());
+                return Ok(0);
             }
         }
         let changed = match self.begin_destruction(Some(spec), &managers).await {
@@ -243,9 +249,16 @@ impl Operator {
                 let inventory = self.list(uid, Some(spec)).await?;
                 if inventory.complete && !kit_planner::is_formed(&inventory) {
                     progress.step("the Swarm was never initialized, so there are no repairs to stop");
-                    return Ok(());
+                    return Ok(0);
                 }
-                return Err(error);
+                if inventory.self_reported || error.code != codes::NO_MANAGER_ANSWERS {
+                    return Err(error);
+                }
+                progress.step(&format!(
+                    "{}; terminating the managers first, so that none repairs the cluster",
+                    error.message
+                ));
+                return self.terminate_managers(uid, spec, progress).await;
             }
         };
         progress.step("destruction committed; repairs have ended");
@@ -254,7 +267,40 @@ impl Operator {
             progress.waits_for("the controller's lease to expire");
             sleep(Duration::from_millis(policy.takeover_ms)).await;
         }
-        Ok(())
+        Ok(0)
+    }
+
+    /// Terminates managers until listings prove that none is left. A controller can create one until its own machine has ended.
+    async fn terminate_managers(
+        &self,
+        uid: &ClusterUid,
+        spec: &Spec,
+        progress: &dyn Progress,
+    ) -> Result<usize, OperatorError> {
+        let deadline = Instant::now() + TIME_LIMIT;
+        let mut attempts = RetryTracker::default();
+        let (mut none_since, mut terminated) = (None, BTreeSet::new());
+        while Instant::now() < deadline {
+            let inventory = self.list_complete(uid, spec).await?;
+            let managers: BTreeSet<&Address> = managers_of(spec, &inventory).map(|it| &it.ownership.address).collect();
+            let steps = kit_planner::plan_teardown(spec, &inventory).steps;
+            for step in steps.iter().filter(|step| managers.contains(&step.address)) {
+                check_not_fatal(step, self.send(uid, step, &mut attempts, progress).await.as_ref())?;
+                terminated.insert(step.address.clone());
+            }
+            none_since = managers.is_empty().then(|| none_since.unwrap_or_else(Instant::now));
+            let absence = Duration::from_millis(if inventory.strong { 0 } else { self.backend.policy().absence_ms });
+            if none_since.is_some_and(|since| since.elapsed() >= absence) {
+                return Ok(terminated.len());
+            }
+            progress.waits_for(if managers.is_empty() {
+                "a second check that no manager runs"
+            } else {
+                "the termination of the managers"
+            });
+            sleep(self.backend.poll_interval()).await;
+        }
+        Err(OperatorError::new(codes::NOT_CONVERGED, "the managers were not terminated in time").with_help(CONTINUE))
     }
 
     async fn remove_volumes(
@@ -339,10 +385,16 @@ fn no_manager_runs(spec: &Spec, inventory: &Inventory) -> bool {
     managers_of(spec, inventory).next().is_none()
 }
 
-/// Returns the machines of managers that are not terminated.
+/// Returns the machines of managers that are not terminated. `spec` may be outdated, so a member with a formed volume counts, too.
 fn managers_of<'a>(spec: &'a Spec, inventory: &'a Inventory) -> impl Iterator<Item = &'a Machine> {
-    let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
-    members.flat_map(|address| inventory.machines_of(address)).filter(|machine| !machine.state.is_terminal())
+    let is_manager = |address: &Address| match spec.group_of(address) {
+        Some(group) => spec.leader.as_ref() == Some(&group.name),
+        None => inventory.volume_of(address).is_some_and(|volume| volume.formed),
+    };
+    inventory
+        .machines
+        .iter()
+        .filter(move |machine| !machine.state.is_terminal() && is_manager(&machine.ownership.address))
 }
 
 #[cfg(test)]

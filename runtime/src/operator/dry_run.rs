@@ -147,6 +147,9 @@ impl Operator {
         if planned.refused.is_some() {
             return planned;
         }
+        if !planned.formed {
+            planned.warnings.extend(self.backend.provider().check_new_cluster(spec).await);
+        }
         let checked = match self.check_machines(spec, &planned.changes).await {
             Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
             refused => refused,

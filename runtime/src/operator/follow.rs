@@ -1,9 +1,10 @@
 //! Progress of a cluster until it is up to date.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_model::{Address, BlockedCondition, ClusterState, Condition, Spec, Versioned};
+use kit_model::{Address, BlockedCondition, ClusterState, Condition, MachineState, Spec, Versioned};
 use kit_planner::{Drift, DriftKind, drift};
 use tokio::time::{Instant, sleep};
 
@@ -15,6 +16,17 @@ use crate::error::OperatorError;
 
 /// Interval between checks. Short for a person, and few requests for the provider.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
+
+/// Time for which the provider must refuse a machine, for a reason that needs a person, before the command ends. A new IAM policy takes
+/// some seconds to work.
+const REFUSAL_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Refusals of one machine.
+struct Refusals {
+    first_seen: Instant,
+    /// Time until the leader's next attempt, as last seen. It grows only with another refusal.
+    left_ms: u64,
+}
 
 impl Operator {
     /// Waits until a manager returns the cluster state: after the Swarm was initialized, and during an election.
@@ -59,7 +71,7 @@ impl Operator {
         progress: &dyn Progress,
     ) -> Result<ClusterView, OperatorError> {
         let deadline = Instant::now() + time_limit;
-        let mut lost = Lost::default();
+        let (mut lost, mut refusals) = (Lost::default(), BTreeMap::new());
         loop {
             let observe = self.view(Some(spec)).await;
             let cluster_state = observe.as_ref().ok().and_then(|view| view.cluster_state.as_ref());
@@ -74,6 +86,7 @@ impl Operator {
                         return Ok(view);
                     }
                     Ok(found) => {
+                        self.check_refusals(&view, &mut refusals)?;
                         if let Some(why) = view
                             .cluster_state
                             .as_ref()
@@ -123,6 +136,41 @@ impl Operator {
 }
 
 impl Operator {
+    /// Fails if the provider keeps refusing the leader a machine, and only a person can change that, as with a quota. One from before
+    /// this command does not count: the operator may have raised the quota since.
+    fn check_refusals(
+        &self,
+        view: &ClusterView,
+        refusals: &mut BTreeMap<Address, Refusals>,
+    ) -> Result<(), OperatorError> {
+        let Ok(inventory) = &view.inventory else { return Ok(()) };
+        // An update without spare quota removes old machines first, and they use the quota until they have ended.
+        let frees_quota = inventory.machines.iter().any(|machine| machine.state == MachineState::ShuttingDown);
+        refusals.retain(|address, _| !frees_quota && inventory.machines_of(address).all(|it| it.state.is_terminal()));
+        let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
+        for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
+            let (Some(address), Condition::Backoff { why, left_ms }) = (&blocked.address, &blocked.reason) else {
+                continue;
+            };
+            let Some(remedy) = why.split_once(':').and_then(|(code, _)| self.backend.provider().remedy(code)) else {
+                continue;
+            };
+            let seen =
+                refusals.entry(address.clone()).or_insert(Refusals { first_seen: Instant::now(), left_ms: *left_ms });
+            let is_new = std::mem::replace(&mut seen.left_ms, *left_ms) < *left_ms;
+            if is_new && seen.first_seen.elapsed() >= REFUSAL_PATIENCE {
+                return Err(OperatorError::new(
+                    codes::NOT_CONVERGED,
+                    format!("the managers cannot create {address}: {why}"),
+                )
+                .with_help(format!(
+                    "{remedy}. The revision is committed; `kitc status` shows when the managers try again"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Returns an error if the cluster cannot become up to date without a person.
     fn check_action_required(&self, cluster_state: &ClusterState) -> Option<OperatorError> {
         let error = |message: String| OperatorError::new(codes::NOT_CONVERGED, message);
@@ -182,12 +230,13 @@ fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
     })?;
     let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
     let mut found = drift(spec, inventory, Some(swarm), Some(&cluster_state.value));
-    // Only the leader has the boot reports of machines, and knows which service an update waits for.
+    // Only the leader has the boot reports of machines, the errors of the provider, and the service that an update waits for.
     let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
     for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
         let is_for_service =
             matches!(blocked.reason, Condition::ServiceBudget { .. } | Condition::WaitingForTasks { .. });
-        if (is_for_service || matches!(blocked.reason, Condition::BootFailed { .. }))
+        let is_refusal = matches!(&blocked.reason, Condition::Backoff { why, .. } if !why.contains("no effect yet"));
+        if (is_for_service || is_refusal || matches!(blocked.reason, Condition::BootFailed { .. }))
             && let Some(drift) = found.iter_mut().find(|drift| drift.address == blocked.address)
         {
             drift.why = blocked.reason.to_string();

@@ -107,6 +107,8 @@ pub struct Row {
     pub status: String,
     /// The private IP address.
     pub ip: String,
+    /// The public IP address.
+    pub public_ip: String,
     /// The instance type.
     #[serde(rename = "type")]
     pub type_name: String,
@@ -267,8 +269,10 @@ impl Report {
                 ));
             }
             Health::Unknown if !self.swarm_visible => {
-                causes
-                    .push(note("only a manager knows the state of the nodes", "kitc status --via ssh://USER@MANAGER"));
+                causes.push(note(
+                    "only a manager knows the state of the nodes, and none answers over SSH",
+                    "kitc status",
+                ));
             }
             _ if self.needs_recovery => {}
             _ => {
@@ -380,6 +384,7 @@ fn summary(group: &str, members: &[&MemberReport]) -> Row {
         role: members.iter().map(|member| member.role()).max().map_or_else(none, str::to_owned),
         status: counts.join("; "),
         ip: none(),
+        public_ip: none(),
         type_name: none(),
         machine: none(),
         volume: none(),
@@ -413,6 +418,7 @@ impl NodeReport {
             role: self.role_name().to_owned(),
             status: format!("{}, not in the file", state.name()),
             ip: self.ip.map_or_else(none, |ip| ip.to_string()),
+            public_ip: none(),
             type_name: none(),
             machine: none(),
             volume: none(),
@@ -485,6 +491,7 @@ impl MemberReport {
             role: self.role().to_owned(),
             status: self.status(),
             ip: or_none(self.ip.clone()),
+            public_ip: or_none(newest.and_then(|machine| Some(machine.public_ip?.to_string()))),
             type_name: or_none(newest.and_then(|machine| machine.type_name.clone())),
             machine: if ids.is_empty() { NONE.to_owned() } else { ids.join(", ") },
             volume: or_none(volumes.reduce(|all, next| format!("{all}, {next}"))),

@@ -6,6 +6,7 @@ mod account;
 mod apply;
 mod author;
 mod autoscale;
+mod boots;
 mod change;
 mod changes;
 mod condition;
@@ -21,6 +22,7 @@ mod history;
 mod hosts;
 mod lost;
 mod outage;
+mod outputs;
 mod quorum;
 mod reach;
 mod rebalance;
@@ -131,7 +133,25 @@ impl Operator {
         question: impl Future<Output = Result<T, ProviderError>>,
     ) -> Result<T, OperatorError> {
         let answer = self.within_time_limit(question).await;
-        answer.map_err(|error| OperatorError::new(codes::PROVIDER_SILENT, error.to_string()))
+        answer.map_err(|error| self.provider_error(&error))
+    }
+
+    /// Converts an error of the provider, with its remedy.
+    fn provider_error(&self, error: &ProviderError) -> OperatorError {
+        self.with_remedy(OperatorError::new(codes::PROVIDER_SILENT, error.to_string()), &error.code)
+    }
+
+    /// Adds what a person must do about the provider's error `code`, if the provider knows that.
+    fn with_remedy(&self, error: OperatorError, code: &str) -> OperatorError {
+        OperatorError { help: self.backend.provider().remedy(code).map(str::to_owned).or(error.help.clone()), ..error }
+    }
+
+    /// Returns the operator that works through a manager, which the provider finds. None if no manager runs, or if this one needs none.
+    ///
+    /// # Errors
+    /// If the provider or none of the running managers answers.
+    pub async fn connect(&self) -> Result<Option<Self>, OperatorError> {
+        Ok(self.backend.connect().await?.map(Self::new))
     }
 
     /// Returns the provider's answer. After a timeout, a request that changes something may still take effect.

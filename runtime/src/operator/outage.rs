@@ -8,6 +8,7 @@ use kit_planner::{Resume, RetryTracker};
 use tokio::time::{Instant, sleep};
 
 use super::apply::check_not_fatal;
+use super::boots::BootWatch;
 use super::{Operator, Progress};
 use crate::codes;
 use crate::error::OperatorError;
@@ -42,6 +43,7 @@ impl Operator {
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
         let mut last: Option<ClusterState> = None;
         let mut waits_for = "an answer from the manager".to_owned();
+        let mut boots = BootWatch::default();
         loop {
             if let Ok(reached) = self.reach_for(Some(spec)).await
                 && let Some(cluster_state) = reached.cluster_state
@@ -84,6 +86,7 @@ impl Operator {
                     Some(blocked) => format!("{member}: {}", blocked.reason),
                     None => format!("the new machine of {member}"),
                 };
+                waits_for = self.watch_boots(spec, &inventory, &mut boots, progress).await?.unwrap_or(waits_for);
             }
             progress.waits_for(&self.translate(&waits_for));
             if Instant::now() >= deadline {

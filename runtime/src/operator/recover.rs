@@ -4,19 +4,26 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use kit_model::{Address, ClusterUid, Inventory, Leadership, MachineState, Plan, Spec, Volume, short_duration};
+use kit_model::{
+    Action, Address, ClusterUid, Inventory, Leadership, MachineState, Outcome, Plan, Spec, Volume, short_duration,
+};
 use kit_planner::{RetryTracker, host_problem};
 use tokio::time::{Instant, sleep};
 
 use super::apply::check_not_fatal;
+use super::boots::BootWatch;
 use super::expired::{ElectionAbility, Recovery};
 use super::reach::candidates;
 use super::{Operator, Progress};
 use crate::error::OperatorError;
+use crate::logins::Logins;
 use crate::{codes, has_hosts, is_simulated};
 
 /// Timeout of a recovery: slow machines boot, and elect a leader. It grows with `start_timeout`.
 const TIME_LIMIT_MS: u64 = 900_000;
+
+/// Time in which a new machine starts its SSH server. After it, a recovery no longer waits for managers that it cannot log in to.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Interval between checks.
 const POLL_INTERVAL: Duration = Duration::from_millis(1000);
@@ -101,7 +108,7 @@ impl Operator {
             return Err(destroyed);
         }
         let mut answers = self.reach_for(Some(spec)).await.ok().map(|reached| reached.via);
-        if self.backend.is_provider_api_only() && recovery.tunnel.is_some() {
+        if self.backend.is_provider_api_only() {
             answers = self.manager_with_leader(spec, &present_managers(spec, &inventory), recovery).await;
         }
         if let Some(manager) = answers {
@@ -110,18 +117,33 @@ impl Operator {
                 .with_help("the controllers repair the other managers; `kitc status` shows the progress"));
         }
         // If no manager can be reached, those that run may have a leader.
-        let blind = self.backend.is_provider_api_only() && recovery.tunnel.is_none();
-        if let Some(electors) = electors(spec, &inventory).filter(|_| blind) {
+        if let Some(electors) = electors(spec, &inventory)
+            && let Some(causes) = self.login_errors(spec, &inventory, recovery).await
+        {
             let message = format!("{electors} are running, which is enough to elect a Swarm leader");
-            return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_help(
-                "`kitc status --via ssh://USER@MANAGER` shows their state; if they have no leader, \
-                 `kitc recover --via ssh://USER@MANAGER` checks their certificates",
+            return Err(OperatorError::new(codes::MANAGERS_RUN, message).with_causes(causes).with_help(
+                "only a login to them shows if they have a leader; `kitc explain KIT8030` says what that needs",
             ));
         }
         if has_hosts(&spec.provider.kind) {
             self.check_recovery_is_needed(spec, &inventory, recovery).await?;
         }
         Ok((cluster_claim.uid, inventory))
+    }
+
+    /// Returns the error of each running manager, if this process sees only the provider, and can log in to none of them.
+    async fn login_errors(&self, spec: &Spec, inventory: &Inventory, recovery: &Recovery) -> Option<Vec<String>> {
+        if !self.backend.is_provider_api_only() || recovery.tunnel.is_some() {
+            return None;
+        }
+        let mut errors = Vec::new();
+        for member in present_managers(spec, inventory) {
+            for machine in inventory.machines_of(&member).filter(|machine| !machine.state.is_terminal()) {
+                errors
+                    .push(format!("{member}: {}", Logins::of(&*self.backend).working(inventory, machine).await.err()?));
+            }
+        }
+        Some(errors)
     }
 
     /// Starts a destroyed cluster again on its volumes, with the same Swarm and nodes. Returns once its managers answer and continue by
@@ -132,15 +154,18 @@ impl Operator {
     pub async fn restart(&self, spec: &Spec, progress: &dyn Progress) -> Result<Recovered, OperatorError> {
         let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
         // The file may have other managers than the Swarm.
-        let committed = self.cached(&cluster_claim.uid).await.map(|(_, spec)| spec);
-        self.recover_managers(
-            &cluster_claim.uid,
-            committed.as_deref().unwrap_or(spec),
-            Start::Destroyed,
-            &Recovery::default(),
-            progress,
-        )
-        .await
+        let mut restarted =
+            self.cached(&cluster_claim.uid).await.map_or_else(|| spec.clone(), |(_, spec)| (*spec).clone());
+        // Its firewall may admit the operator's new address, which is needed before anything can be committed.
+        for resource in &mut restarted.resources {
+            let in_file = spec.resources.iter().find(|in_file| in_file.address == resource.address);
+            if let Some(changed) =
+                in_file.filter(|it| self.backend.provider().can_change(&resource.instance, &it.instance))
+            {
+                resource.clone_from(changed);
+            }
+        }
+        self.recover_managers(&cluster_claim.uid, &restarted, Start::Destroyed, &Recovery::default(), progress).await
     }
 
     async fn recover_managers(
@@ -151,8 +176,7 @@ impl Operator {
         recovery: &Recovery,
         progress: &dyn Progress,
     ) -> Result<Recovered, OperatorError> {
-        let blind = self.backend.is_provider_api_only() && recovery.tunnel.is_none();
-        let mut attempts = RetryTracker::default();
+        let (mut attempts, mut boots) = (RetryTracker::default(), BootWatch::default());
         let time_limit = Duration::from_millis(spec.time_for_starts_ms(TIME_LIMIT_MS));
         let deadline = Instant::now() + time_limit;
         let restarts = start == Start::Destroyed;
@@ -164,6 +188,7 @@ impl Operator {
         let mut election_ms = if start == Start::AsFound { 2 * policy.after_election_ms } else { boot_ms };
         let mut enough_since_ms = None;
         let mut first_absent: BTreeMap<Address, u64> = BTreeMap::new();
+        let mut created = BTreeSet::new();
         let mut waits_for;
         let (mut electing, mut running_since) = (ElectionAbility::Unknown(None), None);
         loop {
@@ -186,11 +211,20 @@ impl Operator {
                     let absent = self.confirmed_absent(spec, &inventory, &mut first_absent);
                     // Once enough managers run, they elect a leader, and its controller repairs the others.
                     let electors = electors(spec, &inventory);
-                    if blind && electors.is_some() {
+                    let is_api_only = self.backend.is_provider_api_only();
+                    let boot_problem = match self.watch_boots(spec, &inventory, &mut boots, progress).await {
+                        // The other managers may be enough for a leader.
+                        Err(error) if error.code == codes::NOT_FORMED => Some(error.in_one_line()),
+                        problem => problem?,
+                    };
+                    if running_since.is_some_and(|since: Instant| since.elapsed() >= LOGIN_TIMEOUT)
+                        && electors.is_some()
+                        && boot_problem.is_none()
+                        && self.login_errors(spec, &inventory, recovery).await.is_some()
+                    {
                         return Ok(Recovered::Runs);
                     }
-                    // Only this check shows a leader of managers that are reached through a tunnel.
-                    let is_api_only = self.backend.is_provider_api_only();
+                    // Only this check shows a leader of managers that are reached over SSH.
                     if electors.is_some() && (is_api_only || matches!(electing, ElectionAbility::Unknown(_))) {
                         let since = *running_since.get_or_insert_with(Instant::now);
                         electing = self.check_certificates(spec, &inventory, since, recovery, progress).await?;
@@ -198,7 +232,11 @@ impl Operator {
                     if is_api_only {
                         match electing {
                             ElectionAbility::Unknown(_) | ElectionAbility::Able => {}
-                            ElectionAbility::Elected => return Ok(Recovered::Runs),
+                            // A slow machine of this recovery may still need `kitc`. The leader replaces one that never boots.
+                            ElectionAbility::Elected
+                                if created.iter().any(|member| !boots.has_started(member))
+                                    && running_since.is_some_and(|since| since.elapsed() < LOGIN_TIMEOUT) => {}
+                            ElectionAbility::Elected => return Ok(Recovered::Answers),
                             ElectionAbility::StartedAgain(lost) => return Ok(Recovered::StartedAgain(lost)),
                         }
                     }
@@ -225,13 +263,17 @@ impl Operator {
                     for step in &plan.steps {
                         let outcome = self.send(uid, step, &mut attempts, progress).await;
                         check_not_fatal(step, outcome.as_ref())?;
+                        if matches!((&step.action, outcome), (Action::CreateMachine(_), Some(Outcome::Done))) {
+                            created.insert(step.address.clone());
+                        }
                     }
                     waits_for = match plan.blocked.first() {
                         Some(blocked) => match &blocked.address {
                             Some(address) => format!("{address}: {}", blocked.reason),
                             None => blocked.reason.to_string(),
                         },
-                        None => electing.waits(electors.as_deref().unwrap_or("the managers")),
+                        None => boot_problem
+                            .unwrap_or_else(|| electing.waits(electors.as_deref().unwrap_or("the managers"))),
                     };
                 }
                 Err(error) => waits_for = error.in_one_line(),
@@ -259,12 +301,12 @@ impl Operator {
         let (mut causes, mut failing) = (Vec::new(), Vec::new());
         let managers = present_managers(spec, inventory);
         for member in &managers {
-            let leadership = match &recovery.tunnel {
-                Some(_) if self.backend.is_provider_api_only() => match self.state_of(spec, member, recovery).await {
+            let leadership = match self.backend.is_provider_api_only() {
+                true => match self.state_of(spec, member, recovery).await {
                     Ok(_) => Leadership::NoLeader("its Docker is not running, or knows no leader".to_owned()),
                     Err(why) => Leadership::Unknown(why),
                 },
-                _ => self.leadership_at(member).await,
+                false => self.leadership_at(member).await,
             };
             let Some(why) = leadership.why_no_leader() else { continue };
             if matches!(leadership, Leadership::NoLeader(_)) {

@@ -173,6 +173,9 @@ pub struct MachineReport {
     /// Its instance type, if the provider has types.
     #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
     pub type_name: Option<String>,
+    /// Its public address, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public_ip: Option<IpAddr>,
     /// Its creation time in milliseconds since 1970.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub created_wall_ms: Option<u64>,
@@ -629,6 +632,7 @@ impl<'a> ReportInput<'a> {
                     id: machine.id.to_string(),
                     state: machine.state,
                     type_name: details.type_name,
+                    public_ip: details.public_ip,
                     created_wall_ms: details.created_wall_ms,
                 };
                 input.machines.entry(address).or_default().push(report);

@@ -39,7 +39,7 @@ impl Operator {
             let token = Token::of_generation(&uid, address, Generation(0));
             machines.extend(kit_planner::machine_request(&uid, spec, address, Generation(0), token));
         }
-        self.backend.provider().check_machines(&machines).await.map_err(|(address, why)| {
+        self.backend.provider().check_machines(spec, &machines).await.map_err(|(address, why)| {
             OperatorError::new(codes::CANNOT_APPLY, format!("the machine of {address} cannot be created: {why}"))
         })
     }

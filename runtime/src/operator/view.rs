@@ -187,7 +187,11 @@ impl Operator {
             && let Ok(brought) = CopiedFiles::create()
         {
             let through = self.backend.only_reachable_member();
-            let members = through.map_or(&*candidates, std::slice::from_ref);
+            // Only the leader knows why a change waits. With `--via`, there may be no way to it.
+            let found_leader = leader.as_ref().filter(|_| self.backend.found_login().is_some());
+            let reachable: BTreeSet<&Address> = through.into_iter().chain(found_leader).collect();
+            let reachable: Vec<Address> = reachable.into_iter().cloned().collect();
+            let members = if through.is_some() { &reachable } else { &candidates };
             // The times in this state are those of the machine's boot clock, which differs from that of this machine.
             let files: &[&str] = if through.is_some() { &[STATUS] } else { &[STATUS, MEMORY] };
             // The report shows which controllers have no status.

@@ -11,8 +11,9 @@ use super::machines::Provider;
 use super::report::{Outcome, Report, Section};
 
 /// Names that the file declares itself, and reserved names without a keyword.
-const RESERVED_NAMES: [&str; 13] = [
+const RESERVED_NAMES: [&str; 14] = [
     "name",
+    "admins",
     "image",
     "machine_type",
     "volume_size",

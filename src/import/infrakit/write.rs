@@ -29,6 +29,10 @@ pub(super) fn file(cluster: &Cluster, notes: &[Note], document: &str) -> String 
             text += &format!("\n{declaration}\n");
         }
     }
+    let is_on_ec2 = cluster.provider == Provider::Aws;
+    if is_on_ec2 {
+        text += "\n## Addresses that operators log in from. Without them, port 22 is closed.\nparam admins: list<cidr> = []\n";
+    }
     let leader = cluster.groups.iter().find(|group| group.role == Role::Manager);
     // Groups that were not converted have their notes here.
     let is_converted = |place: Section| cluster.groups.iter().any(|group| group.places.contains(&place));
@@ -43,6 +47,9 @@ pub(super) fn file(cluster: &Cluster, notes: &[Note], document: &str) -> String 
         &format!("resource net = {provider}.Network {{\n  cidr = {}\n  subnet = {}\n", cluster.network, cluster.subnet);
     if let Some(zone) = &cluster.zone {
         text += &format!("  zone = {}\n", quoted(zone));
+    }
+    if is_on_ec2 {
+        text += "  allow = [for from in admins { { port = 22, from = from } }]\n";
     }
     text += "}\n";
     for (name, lines) in &cluster.scripts {

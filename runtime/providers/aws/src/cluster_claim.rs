@@ -8,13 +8,16 @@ use std::time::Duration;
 
 use aws_sdk_iam::types::{Role, Tag};
 use kit_model::{ClusterClaim, ClusterUid, ContentHash, GuardedCall, Outcome, ProviderError, Spec};
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
 use crate::policy;
 use crate::provider::send_request;
 use crate::tags;
+
+/// IAM's error code for a role or instance profile that does not exist, or is too new.
+const NO_SUCH_ENTITY: &str = "NoSuchEntity";
 
 /// Maximum length of a role's name.
 const MAX_NAME_CHARACTERS: usize = 64;
@@ -85,6 +88,27 @@ fn wrong_region(role: &str, cluster: &str, region: Option<&str>, here: &str) -> 
 /// Attempts of a call to IAM that gets no answer, and the pause between them.
 const ATTEMPTS: u32 = 4;
 const PAUSE: Duration = Duration::from_secs(1);
+
+/// Time until all of IAM shows a new role or instance profile. Source: "Changes that I make are not always immediately visible" in the IAM
+/// User Guide, which gives no limit; Terraform waits this long.
+const CREATION_DELAY: Duration = Duration::from_secs(120);
+
+/// Time until IAM lets a role be deleted whose policy was just deleted. Shorter, because the conflict is often real.
+const DELETION_DELAY: Duration = Duration::from_secs(15);
+
+/// Repeats a call while it fails with `stale_code`, for at most `delay`.
+async fn until_consistent<T, F>(stale_code: &str, delay: Duration, call: impl Fn() -> F) -> Result<T, ProviderError>
+where
+    F: Future<Output = Result<T, ProviderError>>,
+{
+    let deadline = Instant::now() + delay;
+    loop {
+        match call().await {
+            Err(error) if error.code == stale_code && Instant::now() < deadline => sleep(PAUSE).await,
+            result => return result,
+        }
+    }
+}
 
 /// Sends a request to IAM, and repeats it if there is no answer. Names are unique in IAM, so a repetition creates nothing twice.
 macro_rules! sent {
@@ -168,16 +192,29 @@ impl Connection {
             .tags(tag(tags::CLUSTER, cluster)?)
             .tags(tag(tags::UID, uid.as_str())?)
             .tags(tag(tags::REGION, &self.region)?);
-        call!(request, "EntityAlreadyExists").map_err(|error| needs_administrator(error, "create"))?;
-        // If two operators create it at once, the first one wins.
+        match sent!(request) {
+            Ok(()) => Ok(ClusterClaim { uid: uid.clone() }),
+            // If two operators create it at once, the first one wins.
+            Err(failure) if failure.is("EntityAlreadyExists") => {
+                until_consistent(NO_SUCH_ENTITY, CREATION_DELAY, || self.existing_claim(cluster)).await
+            }
+            Err(failure) => Err(needs_administrator(failure.into_provider(), "create")),
+        }
+    }
+
+    async fn existing_claim(&self, cluster: &str) -> Result<ClusterClaim, ProviderError> {
         let cluster_claim = self.cluster_claim(cluster).await?;
-        cluster_claim.ok_or_else(|| failed("NotYet", format!("IAM does not show the new role {} yet", name(cluster))))
+        cluster_claim.ok_or_else(|| failed(NO_SUCH_ENTITY, format!("IAM does not show the role {}", name(cluster))))
     }
 
     /// Creates the policy and the instance profile of the role. Writes nothing that is up to date, because the operator may lack the right.
     pub(crate) async fn ensure_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
+        until_consistent(NO_SUCH_ENTITY, CREATION_DELAY, || self.complete_manager_role(spec)).await
+    }
+
+    async fn complete_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
         let name = name(&spec.cluster);
-        self.update_iam_policy(spec).await?;
+        self.write_policy(spec, &self.existing_claim(&spec.cluster).await?.uid).await?;
         let profile = match self.iam.get_instance_profile().instance_profile_name(&name).send().await {
             Ok(answer) => answer.instance_profile,
             Err(error) => match Failure::of(&error) {
@@ -225,6 +262,10 @@ impl Connection {
     /// have to be replaced.
     pub(crate) async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
         let Some(cluster_claim) = self.cluster_claim(&spec.cluster).await? else { return Ok(None) };
+        self.write_policy(spec, &cluster_claim.uid).await
+    }
+
+    async fn write_policy(&self, spec: &Spec, uid: &ClusterUid) -> Result<Option<String>, ProviderError> {
         let name = name(&spec.cluster);
         let is_limited = self.set_boundary(&name, spec).await?;
         let has = match self.iam.get_role_policy().role_name(&name).policy_name(POLICY).send().await {
@@ -236,7 +277,7 @@ impl Connection {
         };
         let mut types = policy::types_in(spec);
         types.extend(has.as_ref().map(policy::types_allowed).unwrap_or_default());
-        types.extend(self.types_in_use(&cluster_claim.uid).await.map_err(Failure::into_provider)?);
+        types.extend(self.types_in_use(uid).await.map_err(Failure::into_provider)?);
         let wanted = policy::managers(spec, &self.region, &types);
         if has.as_ref().is_some_and(|has| policy::allows_all(has, &wanted)) {
             return Ok(is_limited.then(|| format!("IAM role {name}")));
@@ -265,13 +306,17 @@ impl Connection {
             }
         }
         let name = name(cluster);
+        until_consistent("DeleteConflict", DELETION_DELAY, || self.delete_role(&name)).await
+    }
+
+    async fn delete_role(&self, name: &str) -> Result<(), ProviderError> {
         let iam = &self.iam;
-        let profile = iam.remove_role_from_instance_profile().instance_profile_name(&name).role_name(&name);
+        let profile = iam.remove_role_from_instance_profile().instance_profile_name(name).role_name(name);
         call!(profile, "NoSuchEntity")?;
-        call!(iam.delete_instance_profile().instance_profile_name(&name), "NoSuchEntity")?;
-        call!(iam.delete_role_policy().role_name(&name).policy_name(POLICY), "NoSuchEntity")?;
+        call!(iam.delete_instance_profile().instance_profile_name(name), "NoSuchEntity")?;
+        call!(iam.delete_role_policy().role_name(name).policy_name(POLICY), "NoSuchEntity")?;
         // The role is deleted last: an interrupted deletion finds the rest by it.
-        call!(iam.delete_role().role_name(&name), "NoSuchEntity")
+        call!(iam.delete_role().role_name(name), "NoSuchEntity")
     }
 }
 

@@ -9,6 +9,7 @@ use aws_smithy_http_client::tls;
 use aws_smithy_runtime_api::client::http::SharedHttpClient;
 
 use crate::provider::GuardedClient;
+use crate::trace::TracedClient;
 
 /// Timeout of one call. EC2 answers a launch of a thousand machines within seconds.
 const CALL_TIME: Duration = Duration::from_secs(20);
@@ -34,6 +35,8 @@ pub(crate) struct Connection {
     pub(crate) iam: aws_sdk_iam::Client,
     /// Secrets Manager. Its calls are sent before the cluster is formed and may be repeated: they need no lease.
     pub(crate) secrets: aws_sdk_secretsmanager::Client,
+    /// Service Quotas, which Kit only reads.
+    pub(crate) quotas: aws_sdk_servicequotas::Client,
 }
 
 impl Connection {
@@ -67,6 +70,7 @@ impl Connection {
             elb: aws_sdk_elasticloadbalancingv2::Client::from_conf(elb.build()),
             iam: aws_sdk_iam::Client::from_conf(iam.build()),
             secrets: aws_sdk_secretsmanager::Client::new(&config),
+            quotas: aws_sdk_servicequotas::Client::new(&config),
         }
     }
 }
@@ -78,7 +82,6 @@ pub(crate) async fn ambient_region() -> Option<String> {
 }
 
 pub(crate) fn http() -> SharedHttpClient {
-    aws_smithy_http_client::Builder::new()
-        .tls_provider(tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring))
-        .build_https()
+    let ring = tls::Provider::Rustls(tls::rustls_provider::CryptoMode::Ring);
+    SharedHttpClient::new(TracedClient(aws_smithy_http_client::Builder::new().tls_provider(ring).build_https()))
 }

@@ -132,6 +132,36 @@ pub fn meaning_of(code: &str, status: u16, message: &str) -> ErrorMeaning {
     known.unwrap_or(if status >= 500 { Unknown } else { Refused(ErrorClass::Fatal) })
 }
 
+/// Returns what a person must do about an error with this code.
+pub(crate) fn remedy(code: &str) -> Option<&'static str> {
+    Some(match code {
+        "RequestLimitExceeded" => return None,
+        "VcpuLimitExceeded" | "InstanceLimitExceeded" => {
+            "use fewer or smaller machines, or raise the account's vCPU quota in the Service Quotas console (L-1216C47A for most instance types)"
+        }
+        "MaxSpotInstanceCountExceeded" => {
+            "use fewer spot machines, or raise their vCPU quota in the Service Quotas console"
+        }
+        quota if quota.ends_with("LimitExceeded") => {
+            "delete unused resources of this kind, or raise the account's quota in the Service Quotas console"
+        }
+        "InsufficientFreeAddressesInSubnet" => "use fewer machines, or add a subnet to the network",
+        "UnauthorizedOperation" | "AccessDenied" => {
+            "`kitc iam FILE` prints the policy that operators need, and `kitc iam FILE --apply` updates the managers' role"
+        }
+        "AuthFailure" | "ExpiredToken" | "InvalidClientTokenId" | "SignatureDoesNotMatch" => {
+            "renew your AWS credentials, such as with `aws sso login` or `aws login`"
+        }
+        "Unsupported" | "InvalidParameterCombination" => {
+            "choose another instance type or zone, or correct the field that the message names"
+        }
+        "Blocked" | "OptInRequired" | "PendingVerification" => {
+            "the account needs a confirmation by AWS: see its e-mail, or contact AWS Support"
+        }
+        _ => return None,
+    })
+}
+
 /// Reason why a call failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Failure {

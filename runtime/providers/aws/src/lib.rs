@@ -3,6 +3,7 @@
 //! Tags identify everything that Kit created. Four things that AWS keeps unique serve as locks: the name of an IAM role, the client token
 //! of a call, the private IP address of a machine, and the attachment of a volume.
 
+mod account;
 mod addresses;
 mod adoption;
 mod cloudformation;
@@ -26,6 +27,7 @@ mod stack_parameters;
 mod stacks;
 mod subnets;
 mod tags;
+mod trace;
 pub mod userdata;
 mod volumes;
 

@@ -177,8 +177,8 @@ impl Connection {
         Ok(ownership.into_iter().map(resource).collect())
     }
 
-    /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the cluster. Without a network of its own, all
-    /// networks count.
+    /// Returns resources that use one of `ips` in the cluster's networks and do not belong to the cluster. An existing VPC is known only
+    /// from the cluster's machines; before the first one, its launch reports a conflict.
     async fn unmanaged(
         &self,
         uid: &ClusterUid,
@@ -186,15 +186,12 @@ impl Connection {
         instances: &BTreeMap<String, ec2::Instance>,
         resources: &[Resource],
     ) -> Result<Vec<UnmanagedResource>, Failure> {
-        let vpcs: Vec<String> =
-            resources.iter().map(|resource| resource.id.clone()).filter(|id| id.starts_with(VPC)).collect();
+        let own = resources.iter().map(|resource| resource.id.as_str()).filter(|id| id.starts_with(VPC));
+        let vpcs: BTreeSet<&str> = own.chain(instances.values().filter_map(ec2::Instance::vpc_id)).collect();
         let mut unmanaged = Vec::new();
-        for some in ips.chunks(MAX_FILTER_VALUES) {
-            let addresses = some.iter().map(ToString::to_string);
-            let mut filters = vec![filter("addresses.private-ip-address", addresses)];
-            if !vpcs.is_empty() {
-                filters.push(filter("vpc-id", vpcs.clone()));
-            }
+        for some in ips.chunks(MAX_FILTER_VALUES).filter(|_| !vpcs.is_empty()) {
+            let addresses = filter("addresses.private-ip-address", some.iter().map(ToString::to_string));
+            let filters = vec![addresses, filter("vpc-id", vpcs.iter().map(|vpc| (*vpc).to_owned()))];
             let asked = self.reader.describe_network_interfaces().set_filters(Some(filters));
             let mut pages = asked.into_paginator().page_size(PAGE).send();
             while let Some(page) = pages.next().await {
@@ -248,6 +245,7 @@ fn details<'a>(
         let details = Details {
             type_name: instance.instance_type().map(|kind| kind.as_str().to_owned()),
             created_wall_ms: instance.launch_time().and_then(wall_ms),
+            public_ip: instance.public_ip_address().and_then(|ip| ip.parse().ok()),
             size: None,
         };
         (instance.instance_id().unwrap_or_default().to_owned(), details)
@@ -256,7 +254,7 @@ fn details<'a>(
         let details = Details {
             size: volume.size().map(|gib| format!("{gib}GiB")),
             created_wall_ms: volume.create_time().and_then(wall_ms),
-            type_name: None,
+            ..Details::default()
         };
         (volume.volume_id().unwrap_or_default().to_owned(), details)
     });

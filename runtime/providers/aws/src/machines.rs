@@ -283,6 +283,7 @@ impl InstanceLaunch<'_> {
             None => return Ok(()),
         };
         let mut tried = Vec::new();
+        let mut lack_of_capacity = None;
         while let Some((kind, subnet)) = options.get(attempt.option).copied() {
             if let (Some(subnet), None) = (subnet, attempt.ip)
                 && self.reserve_or_choose_ip(Some(subnet), call).await?
@@ -298,13 +299,18 @@ impl InstanceLaunch<'_> {
             let request = request.client_token(attempt.token(token)).instance_type(InstanceType::from(kind));
             return match send_request(call, request.send()).await? {
                 Ok(_) => Ok(()),
-                Err(failure) if failure.is_insufficient_capacity() && attempt.option + 1 < options.len() => {
-                    attempt = Attempt { option: attempt.option + 1, ip: None };
-                    continue;
-                }
-                Err(failure) if failure.is_insufficient_capacity() && has_others => {
+                // `Unsupported`: the zone does not offer this instance type.
+                Err(failure) if has_others && (failure.is_insufficient_capacity() || failure.is("Unsupported")) => {
+                    if failure.is_insufficient_capacity() {
+                        lack_of_capacity = Some(failure.clone());
+                    }
+                    if attempt.option + 1 < options.len() {
+                        attempt = Attempt { option: attempt.option + 1, ip: None };
+                        continue;
+                    }
                     self.known.record_attempt(token, Attempt::default());
-                    Err(failure.into_outcome())
+                    // Capacity may return, so that error counts.
+                    Err(lack_of_capacity.unwrap_or(failure).into_outcome())
                 }
                 // Another machine took it first.
                 Err(failure) if failure.is("InvalidIPAddress.InUse") && attempt.ip.is_some() => {
@@ -467,13 +473,9 @@ impl InstanceLaunch<'_> {
     /// Outcome if the EC2 key pair does not exist.
     fn no_key_pair(&self, failure: Failure) -> Outcome {
         let key = text(&self.request.machine.properties, "key").unwrap_or_default();
-        let region = &self.connection.region;
         match failure.into_outcome() {
             Outcome::Refused(error) => {
-                let why = format!(
-                    "EC2 key pair `{key}` does not exist in {region}. Create it, or name another one in the file"
-                );
-                Outcome::Refused(CallError { message: why, ..error })
+                Outcome::Refused(CallError { message: self.connection.missing_key_pair(key), ..error })
             }
             other => other,
         }
@@ -492,6 +494,20 @@ fn not_allowed(failure: Failure, kind: &str) -> Outcome {
 }
 
 impl Connection {
+    /// Returns the last 64 KiB of a machine's console output. Only Nitro instances have the latest output; that of others is some minutes
+    /// old. Source: `GetConsoleOutput` in the EC2 API Reference.
+    pub(crate) async fn console_output(&self, machine: &MachineId) -> Result<String, Failure> {
+        let request = self.reader.get_console_output().instance_id(machine.as_str());
+        let answer = match request.clone().latest(true).send().await.map_err(|error| Failure::of(&error)) {
+            Err(failure) if failure.is("UnsupportedOperation") => {
+                request.send().await.map_err(|error| Failure::of(&error))?
+            }
+            answer => answer?,
+        };
+        let output = STANDARD.decode(answer.output().unwrap_or_default().trim()).unwrap_or_default();
+        Ok(String::from_utf8_lossy(&output).into_owned())
+    }
+
     pub(crate) async fn start(&self, machine: &MachineId, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         done(call, self.writer.start_instances().instance_ids(machine.as_str()).send()).await
     }

@@ -1,5 +1,7 @@
 //! The data source `meta.aws`: region, images, CloudFormation stacks, and the EC2 instance on which kitc runs.
 
+use std::collections::BTreeSet;
+
 use aws_sdk_ec2::types::ImageState;
 use kit_graph::Value;
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
@@ -9,6 +11,9 @@ use crate::errors::Failure;
 use crate::instance;
 use crate::listing::filter;
 use crate::stacks;
+
+/// Default of the argument `vpc` of `meta.aws.subnets`.
+const ANY_VPC: &str = "*";
 
 /// The data source `meta.aws`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -83,8 +88,18 @@ async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataErr
             vpcs.into_iter().filter_map(|one| Some((one.vpc_id?, one.cidr_block?))).collect()
         }
         "subnets" => {
-            let shown = ec2.describe_subnets().filters(by_tag).send().await;
+            let vpc = argument(question, "vpc").ok().filter(|vpc| vpc != ANY_VPC);
+            let filters = [by_tag].into_iter().chain(vpc.map(|vpc| filter("vpc-id", [vpc])));
+            let shown = ec2.describe_subnets().set_filters(Some(filters.collect())).send().await;
             let subnets = shown.map_err(|error| failed(Failure::of(&error)))?.subnets.unwrap_or_default();
+            let vpcs: BTreeSet<&str> = subnets.iter().filter_map(|subnet| subnet.vpc_id()).collect();
+            if let [first, _, ..] = Vec::from_iter(vpcs.iter().copied())[..] {
+                let vpcs = Vec::from_iter(vpcs).join(", ");
+                return Err(MetadataError::new(format!(
+                    "subnets with the tag {tag} = {name} are in several VPCs: {vpcs}"
+                ))
+                .with_help(format!("name one of them: meta.aws.subnets({name:?}, {tag:?}, {first:?})")));
+            }
             subnets.into_iter().filter_map(|one| Some((one.subnet_id?, one.cidr_block?))).collect()
         }
         _ => {

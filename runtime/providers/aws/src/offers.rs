@@ -2,15 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use aws_sdk_ec2::types::Image;
+use aws_sdk_ec2::types::{Image, LocationType};
 use kit_graph::parse_bytes;
-use kit_model::{Address, MachineRequest};
+use kit_model::{Address, MachineRequest, Spec};
 
 use crate::connection::Connection;
 use crate::errors::Failure;
 use crate::listing::filter;
-use crate::policy::types_of;
+use crate::policy::{types_in, types_of};
 use crate::references::text;
+use crate::subnets::{Declared, declared};
 use crate::volumes::gib_of;
 
 impl Connection {
@@ -57,8 +58,84 @@ impl Connection {
         Ok(())
     }
 
+    /// Checks that the zone of each member in the groups of `machines` offers one of its instance types. Other machines can use any zone of their
+    /// network. If EC2 does not answer, nothing is checked.
+    pub(crate) async fn check_zones(&self, spec: &Spec, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
+        let is_new = |group: &str| machines.iter().any(|machine| machine.address.group() == group);
+        let members: Vec<_> = spec.members.values().filter(|member| is_new(&member.group)).collect();
+        if members.is_empty() {
+            return Ok(());
+        }
+        let Ok(offers) = self.types_by_zone(&types_in(spec)).await else { return Ok(()) };
+        for member in members {
+            let machine = &member.machine.properties;
+            let zone = match declared(spec, machine, member.ip) {
+                Some(Declared::Created(subnet)) => text(&subnet.instance.properties, "zone").map(str::to_owned),
+                Some(Declared::Existing(subnet)) => self.zone_of(subnet).await,
+                None => None,
+            };
+            let Some(zone) = zone else { continue };
+            let fitting = offers.iter().filter(|(_, offered)| types_of(machine).any(|kind| offered.contains(kind)));
+            let fitting: Vec<&str> = fitting.map(|(zone, _)| zone.as_str()).collect();
+            if !fitting.contains(&zone.as_str()) {
+                let kinds = types_of(machine).collect::<Vec<_>>().join(" or ");
+                let why = format!("zone {zone} does not offer {kinds}; these zones do: {}", fitting.join(", "));
+                return Err((member.address.clone(), why));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the zone of an existing subnet, or nothing if EC2 does not answer.
+    async fn zone_of(&self, subnet: &str) -> Option<String> {
+        let answer = self.reader.describe_subnets().subnet_ids(subnet).send().await.ok()?;
+        answer.subnets?.pop()?.availability_zone
+    }
+
+    /// Returns the first zone that offers the most of these instance types. None without types, or if the operator may not ask. Left to
+    /// itself, EC2 may choose a zone that lacks them: one of us-east-1 has no t3.
+    pub(crate) async fn best_zone(&self, types: &BTreeSet<String>) -> Result<Option<String>, Failure> {
+        if types.is_empty() {
+            return Ok(None);
+        }
+        match self.types_by_zone(types).await {
+            Ok(offers) => Ok(offers.into_iter().rev().max_by_key(|(_, offered)| offered.len()).map(|(zone, _)| zone)),
+            Err(failure) if failure.is("UnauthorizedOperation") => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    }
+
+    /// Returns those of `types` that each zone offers.
+    async fn types_by_zone(&self, types: &BTreeSet<String>) -> Result<BTreeMap<String, BTreeSet<String>>, Failure> {
+        let request = self.reader.describe_instance_type_offerings().location_type(LocationType::AvailabilityZone);
+        let pages = request.filters(filter("instance-type", types.iter().cloned())).into_paginator().items().send();
+        let offers = pages.collect::<Result<Vec<_>, _>>().await.map_err(|error| Failure::of(&error))?;
+        let mut zones: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+        for (zone, kind) in offers.into_iter().filter_map(|offer| offer.location.zip(offer.instance_type)) {
+            zones.entry(zone).or_default().insert(kind.as_str().to_owned());
+        }
+        Ok(zones)
+    }
+
+    /// Checks that the key pairs of machines exist. If EC2 does not answer, nothing is checked.
+    pub(crate) async fn check_key_pairs(&self, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
+        let keys = machines.iter().filter_map(|one| Some((text(&one.machine.properties, "key")?, &one.address)));
+        for (key, address) in keys.rev().collect::<BTreeMap<_, _>>() {
+            let answer = self.reader.describe_key_pairs().key_names(key).send().await;
+            if answer.is_err_and(|error| Failure::of(&error).is_not_found()) {
+                return Err((address.clone(), self.missing_key_pair(key)));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the message for a key pair that does not exist.
+    pub(crate) fn missing_key_pair(&self, key: &str) -> String {
+        format!("EC2 key pair `{key}` does not exist in {}. Create it, or name another one in the file", self.region)
+    }
+
     /// Returns an image, or nothing if EC2 does not answer.
-    async fn image(&self, id: &str) -> Result<Option<Image>, String> {
+    pub(crate) async fn image(&self, id: &str) -> Result<Option<Image>, String> {
         match self.reader.describe_images().image_ids(id).send().await {
             Ok(answer) => Ok(answer.images.unwrap_or_default().pop()),
             Err(error) => {

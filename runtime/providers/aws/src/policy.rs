@@ -11,6 +11,7 @@ use kit_model::{Address, Spec};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 
+use crate::account::VCPU_QUOTA;
 use crate::cluster_claim;
 use crate::load_balancers::LOAD_BALANCER;
 use crate::machines::{has_root_disk, is_spot};
@@ -68,6 +69,9 @@ pub(crate) fn managers(spec: &Spec, region: &str, types: &BTreeSet<String>) -> V
     }
     let Some(statements) = policy["Statement"].as_array_mut() else { return policy };
     statements.extend(used.statements(region, &["ec2:RunInstances"]));
+    if used.spot {
+        statements.push(of_service_linked_role("CreateRoleOfSpot", "spot.amazonaws.com"));
+    }
     if used.snapshots {
         statements.extend(of_snapshots(&spec.cluster, region));
     }
@@ -165,7 +169,7 @@ fn managers_of(cluster: &str, region: &str, types: &BTreeSet<String>) -> Value {
                 "Sid": "TagWhatIsMade",
                 "Effect": "Allow",
                 "Action": "ec2:CreateTags",
-                "Resource": arns(region, &["*"]),
+                "Resource": arns(region, &["instance", "network-interface", "volume"]),
                 "Condition": { "StringEquals": { "ec2:CreateAction": ["RunInstances", "CreateVolume"] } },
             },
             {
@@ -305,16 +309,21 @@ fn of_load_balancer_operator(cluster: &str) -> Vec<Value> {
             "Resource": "*",
             "Condition": { "StringEquals": { "elasticloadbalancing:CreateAction": tagged } },
         }),
-        json!({
-            // The first load balancer of an account creates it.
-            "Sid": "CreateRoleOfLoadBalancers",
-            "Effect": "Allow",
-            "Action": "iam:CreateServiceLinkedRole",
-            "Resource": "arn:aws:iam::*:role/aws-service-role/elasticloadbalancing.amazonaws.com/*",
-            "Condition": { "StringEquals": { "iam:AWSServiceName": "elasticloadbalancing.amazonaws.com" } },
-        }),
+        of_service_linked_role("CreateRoleOfLoadBalancers", "elasticloadbalancing.amazonaws.com"),
     ]);
     statements
+}
+
+/// Returns the statement for the service-linked role of `service`. The first request of an account that needs the role creates it, with the
+/// permissions of the caller. Source: "Using service-linked roles" in the User Guide of each service.
+fn of_service_linked_role(sid: &str, service: &str) -> Value {
+    json!({
+        "Sid": sid,
+        "Effect": "Allow",
+        "Action": "iam:CreateServiceLinkedRole",
+        "Resource": format!("arn:aws:iam::*:role/aws-service-role/{service}/*"),
+        "Condition": { "StringEquals": { "iam:AWSServiceName": service } },
+    })
 }
 
 fn elb(actions: &[&str]) -> Vec<String> {
@@ -334,6 +343,8 @@ struct ExternalResources {
     keys: BTreeSet<String>,
     /// True if a volume has snapshots.
     snapshots: bool,
+    /// True if a machine is a spot instance.
+    spot: bool,
     /// True if a machine has `tags`.
     tags: bool,
 }
@@ -345,6 +356,7 @@ impl ExternalResources {
         let mut volumes: Vec<&Properties> = volumes.collect();
         for machine in machines {
             volumes.extend(machine.get("data_volume").and_then(Field::as_map));
+            used.spot |= is_spot(machine);
             used.tags |= machine.contains_key("tags");
             used.read_actions.extend(has_root_disk(machine).then_some("DescribeImages"));
             used.read_actions.extend(is_spot(machine).then_some("DescribeSpotInstanceRequests"));
@@ -480,7 +492,7 @@ pub(crate) fn completed(policy: Option<Value>, wanted: Value) -> Value {
 /// Kinds of resources, the action that creates each, and the actions on existing ones with the cluster's tag.
 const KINDS: &[(&str, &str, &[&str])] = &[
     ("aws.Vpc", "CreateVpc", &["DeleteVpc"]),
-    ("aws.Subnet", "CreateSubnet", &["DeleteSubnet", "DeleteSubnetCidrReservation"]),
+    ("aws.Subnet", "CreateSubnet", &["DeleteSubnet"]),
     (
         "aws.InternetGateway",
         "CreateInternetGateway",
@@ -514,8 +526,10 @@ pub fn of_operator(graph: &Graph) -> Value {
     let ec2 = |names: BTreeSet<&str>| names.into_iter().map(|name| format!("ec2:{name}")).collect::<Vec<_>>();
     let mut read_actions = BTreeSet::from([
         "DescribeImages",
+        "DescribeInstanceTypeOfferings",
         "DescribeInstanceTypes",
         "DescribeInstances",
+        "DescribeKeyPairs",
         "DescribeNetworkInterfaces",
         "DescribeSnapshots",
         "DescribeSubnets",
@@ -582,6 +596,18 @@ pub fn of_operator(graph: &Graph) -> Value {
         read_actions.extend(["DescribeAccountAttributes", "DescribeInternetGateways", "DescribeVpcs"]);
         asked_for.extend(of_load_balancer_operator(cluster));
     }
+    if kinds.contains("aws.NatGateway") {
+        asked_for.push(of_service_linked_role("CreateRoleOfNatGateways", "ec2-nat-gateway.amazonaws.com"));
+    }
+    if kinds.contains("aws.Subnet") {
+        // The Service Authorization Reference gives this action no resource type, so no tag can limit it.
+        asked_for.push(json!({
+            "Sid": "ReleaseIpsOfMembers",
+            "Effect": "Allow",
+            "Action": "ec2:DeleteSubnetCidrReservation",
+            "Resource": "*",
+        }));
+    }
     if used.tags {
         asked_for.push(json!({
             "Sid": "RemoveTagsOfMachines",
@@ -621,6 +647,22 @@ pub fn of_operator(graph: &Graph) -> Value {
             "Resource": elastic_ips,
         }));
     }
+    asked_for.extend([
+        json!({
+            // For host keys and failed boots.
+            "Sid": "ReadConsoles",
+            "Effect": "Allow",
+            "Action": "ec2:GetConsoleOutput",
+            "Resource": arns("*", &["instance"]),
+            "Condition": ours,
+        }),
+        json!({
+            "Sid": "ReadVcpuQuota",
+            "Effect": "Allow",
+            "Action": "servicequotas:GetServiceQuota",
+            "Resource": format!("arn:aws:servicequotas:*:*:ec2/{VCPU_QUOTA}"),
+        }),
+    ]);
     let name = cluster_claim::name(cluster);
     let mut made_by: Vec<&str> = creates.iter().copied().collect();
     made_by.sort_unstable();

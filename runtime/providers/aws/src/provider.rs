@@ -1,6 +1,6 @@
 //! Implementation of `kit_model::Provider` for EC2.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -17,18 +17,18 @@ use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
     Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, GuardedCall, Inventory,
-    MachineRequest, Now, Outcome, Provider, ProviderError, RevisionId, Snapshot, Spec, VolumeId,
+    MachineId, MachineRequest, Now, Outcome, Provider, ProviderError, RevisionId, Snapshot, Spec, VolumeId,
 };
 use rustix::time::{ClockId, clock_gettime};
 use tokio::sync::{OnceCell, mpsc, oneshot};
 
 use crate::adoption::{AdoptionInput, Adoptions};
 use crate::connection::Connection;
-use crate::errors::{Failure, failed, refused};
-use crate::policy::boundary_of;
+use crate::errors::{self, Failure, failed, refused};
+use crate::policy::{boundary_of, types_in};
 use crate::references::IdCache;
 use crate::userdata::Program;
-use crate::{machines, resources, snapshots, tags, volumes};
+use crate::{account, machines, resources, snapshots, tags, volumes};
 
 /// The provider type of this crate.
 pub const PROVIDER: &str = "aws.Provider";
@@ -52,6 +52,8 @@ pub struct AwsProvider {
     revision: Mutex<Option<(RevisionId, Arc<[u8]>)>>,
     /// All secrets of the cluster, for the same machine.
     secrets: Mutex<Secrets>,
+    /// Instance types of the first revision. The zone of a new subnet must offer them.
+    instance_types: Mutex<BTreeSet<String>>,
     /// Port and path of `kitc` on the managers.
     kitc: Option<(u16, String)>,
     /// The `kitc` for machines whose configuration names none.
@@ -81,6 +83,7 @@ impl AwsProvider {
             cluster_claim: Mutex::new(None),
             revision: Mutex::new(None),
             secrets: Mutex::default(),
+            instance_types: Mutex::default(),
             kitc: None,
             release: None,
         })
@@ -172,6 +175,11 @@ impl AwsProvider {
         Ok(AdoptionInput { connection, uid, cluster: &self.cluster, spec, wanted, known })
     }
 
+    /// Sets the specification of a new cluster. A subnet without a `zone` is then created in a zone that offers its instance types.
+    pub fn set_first_spec(&self, spec: &Spec) {
+        *self.instance_types.lock().unwrap_or_else(PoisonError::into_inner) = types_in(spec);
+    }
+
     /// Creates the policy and the instance profile of the managers' role, and stores the secrets for the first manager. May be repeated.
     ///
     /// # Errors
@@ -213,6 +221,7 @@ impl AwsProvider {
         match &provider_call.action {
             Action::CreateResource { address, instance, content, changes, token } => {
                 let changes = *changes;
+                let instance_types = &self.instance_types.lock().unwrap_or_else(PoisonError::into_inner).clone();
                 let creation = resources::ResourceCreation {
                     connection,
                     known,
@@ -223,6 +232,7 @@ impl AwsProvider {
                     content,
                     changes,
                     token,
+                    instance_types,
                 };
                 creation.run(call).await
             }
@@ -310,7 +320,10 @@ impl Provider for AwsProvider {
     }
 
     async fn claim_cluster(&self, cluster: &str, uid: ClusterUid) -> Result<ClusterClaim, ProviderError> {
-        self.connection().await.claim_cluster(cluster, &uid, self.boundary.as_deref()).await
+        let cluster_claim = self.connection().await.claim_cluster(cluster, &uid, self.boundary.as_deref()).await?;
+        // IAM may not show a new role for some seconds.
+        self.remember(cluster, Some(&cluster_claim));
+        Ok(cluster_claim)
     }
 
     async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
@@ -321,12 +334,36 @@ impl Provider for AwsProvider {
         connection.release_cluster(cluster, uid).await
     }
 
-    async fn check_machines(&self, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
+    async fn check_machines(&self, spec: &Spec, machines: &[MachineRequest]) -> Result<(), (Address, String)> {
         for request in machines {
             machines::check_user_data_size(request, None, self.release.as_ref())
                 .map_err(|why| (request.address.clone(), why))?;
         }
-        self.connection().await.check_offers(machines).await
+        let connection = self.connection().await;
+        connection.check_offers(machines).await?;
+        connection.check_zones(spec, machines).await?;
+        connection.check_key_pairs(machines).await?;
+        if machines.is_empty() { Ok(()) } else { connection.check_quota(spec).await }
+    }
+
+    async fn check_new_cluster(&self, spec: &Spec) -> Vec<String> {
+        let connection = self.connection().await;
+        let mut warnings = Vec::from_iter(connection.permission_warning(spec).await);
+        warnings.extend(account::firewall_warning(spec));
+        if let Some(seed) = spec.seed()
+            && Program::of(&seed.machine, self.release.as_ref()) == Ok(None)
+        {
+            warnings.push(connection.program_warning(&seed.address, &seed.machine.properties).await);
+        }
+        warnings
+    }
+
+    fn remedy(&self, code: &str) -> Option<&'static str> {
+        errors::remedy(code)
+    }
+
+    async fn console_output(&self, machine: &MachineId) -> Result<String, ProviderError> {
+        self.connection().await.console_output(machine).await.map_err(Failure::into_provider)
     }
 
     fn can_change(&self, from: &Instance, to: &Instance) -> bool {
@@ -535,9 +572,10 @@ impl HttpConnector for GuardedConnector {
     }
 }
 
-/// True if a request to EC2 or IAM only reads. Its body begins with the action.
+/// True if a request to EC2 or IAM only reads, or is a dry run. Its body begins with the action.
 fn only_reads(body: &[u8]) -> bool {
     ["Describe", "Get", "List"].iter().any(|verb| body.starts_with(format!("Action={verb}").as_bytes()))
+        || body.split(|byte| *byte == b'&').any(|parameter| parameter == b"DryRun=true")
 }
 
 #[cfg(test)]
@@ -548,7 +586,8 @@ mod tests {
     fn only_read_actions_skip_the_guard() {
         assert!(only_reads(b"Action=DescribeInstances&Version=2016-11-15"));
         assert!(only_reads(b"Action=GetRole&Version=2010-05-08"));
-        for body in ["Action=RunInstances&X=Action=Describe", "Version=1&Action=DescribeInstances", ""] {
+        assert!(only_reads(b"Action=CreateVpc&DryRun=true"));
+        for body in ["Action=RunInstances&X=Action=Describe&Y=DryRun=true", "Version=1&Action=DescribeInstances", ""] {
             assert!(!only_reads(body.as_bytes()), "{body}");
         }
     }

@@ -29,6 +29,8 @@ pub(crate) struct ResourceCreation<'a> {
     /// True if the resource exists with another configuration.
     pub(crate) changes: bool,
     pub(crate) token: &'a Token,
+    /// Instance types that the zone of a new subnet should offer.
+    pub(crate) instance_types: &'a BTreeSet<String>,
 }
 
 /// Fields that can change while a resource is in use.
@@ -122,7 +124,7 @@ impl ResourceCreation<'_> {
             }
             "aws.RouteTable" => {
                 let vpc = self.reference("vpc").await?;
-                let request = ec2.create_route_table().vpc_id(vpc).client_token(self.token.as_str());
+                let request = ec2.create_route_table().client_token(self.token_in(&vpc)).vpc_id(vpc);
                 let specification = tags::specification(ResourceType::RouteTable, self.tags()?);
                 let made = sent(call, request.tag_specifications(specification).send()).await?;
                 let id = id_of(made.route_table.and_then(|table| table.route_table_id))?;
@@ -134,8 +136,8 @@ impl ResourceCreation<'_> {
                 let request = ec2
                     .create_nat_gateway()
                     .availability_mode(AvailabilityMode::Regional)
+                    .client_token(self.token_in(&vpc))
                     .vpc_id(vpc)
-                    .client_token(self.token.as_str())
                     .tag_specifications(tags::specification(ResourceType::Natgateway, self.tags()?));
                 let made = sent(call, request.send()).await?;
                 id_of(made.nat_gateway.and_then(|gateway| gateway.nat_gateway_id))
@@ -160,10 +162,10 @@ impl ResourceCreation<'_> {
                 let request = ec2
                     .create_network_interface()
                     .description(format!("{} of the cluster {}, by Kit", self.address, self.cluster))
+                    .client_token(self.token_in(&subnet))
                     .subnet_id(subnet)
                     .set_groups(Some(groups))
                     .private_ip_address(field("ip"))
-                    .client_token(self.token.as_str())
                     .tag_specifications(tags::specification(ResourceType::NetworkInterface, self.tags()?));
                 let made = sent(call, request.send()).await?;
                 id_of(made.network_interface.and_then(|interface| interface.network_interface_id))
@@ -175,7 +177,14 @@ impl ResourceCreation<'_> {
         }
     }
 
-    /// Returns the availability zone of a subnet: the one in the file, or else that of the cluster's existing volumes. None if EC2 can choose.
+    /// Returns the client token for a creation in a VPC or subnet. After `kitc destroy`, the same resource is created in another one, and EC2
+    /// refuses a token that it knows with other parameters.
+    fn token_in(&self, parent: &str) -> String {
+        format!("{}-{parent}", self.token)
+    }
+
+    /// Returns the availability zone of a subnet: the one in the file, or that of the cluster's existing volumes, or one that offers its instance
+    /// types. None if EC2 must choose.
     async fn zone(&self) -> Result<Option<String>, Outcome> {
         if let Some(zone) = text(&self.instance.properties, "zone") {
             return Ok(Some(zone.to_owned()));
@@ -184,12 +193,12 @@ impl ResourceCreation<'_> {
         let zones: BTreeSet<&str> = volumes.iter().filter_map(|volume| volume.availability_zone()).collect();
         let mut zones = zones.into_iter();
         match (zones.next(), zones.next()) {
-            (zone, None) => Ok(zone.map(str::to_owned)),
+            (None, _) => self.connection.best_zone(self.instance_types).await.map_err(Failure::before_sending),
+            (Some(zone), None) => Ok(Some(zone.to_owned())),
             (Some(one), Some(other)) => {
                 let why = format!("the cluster has volumes in {one} and {other}: set `zone` of {}", self.address);
                 Err(refused(ErrorClass::Fatal, "SeveralZones", why))
             }
-            (None, Some(_)) => Ok(None),
         }
     }
 

@@ -25,7 +25,7 @@ const LINE: usize = 76;
 const END: &str = "KIT";
 
 const HEAD: &str = "#!/bin/sh
-# Written by Kit. Configuration of this machine: /var/lib/kit/boot.json
+# Written by Kit: see /var/lib/kit/boot.json
 ";
 
 const PRELUDE: &str = include_str!("userdata/prelude.sh");
@@ -86,7 +86,7 @@ impl UserData<'_> {
 
     fn script(&self, files: &[(&str, &[u8])], encode: fn(&str, &[u8]) -> String) -> String {
         let mut script = HEAD.to_owned();
-        for line in PRELUDE.lines().filter(|line| !line.trim_start().starts_with('#') && !line.is_empty()) {
+        for line in PRELUDE.lines().map(str::trim_start).filter(|line| !line.starts_with('#') && !line.is_empty()) {
             script.push_str(line);
             script.push('\n');
         }

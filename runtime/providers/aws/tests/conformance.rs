@@ -41,6 +41,16 @@ impl CloudWorld for World {
         World::ip(self, number)
     }
 
+    fn share_network_with(&self, other: &ClusterUid) {
+        world::by_hand(&format!(
+            "subnet = ec2.describe_subnets(Filters=[dict(Name='tag:kit:cluster', Values=['{}'])])['Subnets'][0]['SubnetId']
+ec2.run_instances(ImageId='{}', InstanceType='t3.small', MinCount=1, MaxCount=1, SubnetId=subnet,
+                  TagSpecifications=[dict(ResourceType='instance', Tags=[dict(Key='kit:uid', Value='{other}')])])",
+            self.cluster,
+            world::image()
+        ));
+    }
+
     async fn pass(&self, ms: u64) {
         tokio::time::sleep(std::time::Duration::from_millis(ms)).await;
     }

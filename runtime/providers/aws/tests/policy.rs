@@ -1,5 +1,5 @@
-//! Checks that each IAM policy allows exactly the API calls that Kit makes: the tests make all calls of managers,
-//! operators and importers.
+//! Checks that each IAM policy allows exactly the API calls that Kit makes. The tests make all calls of managers, operators and
+//! importers. The endpoint evaluates the policy for each call, with its resources and conditions.
 
 mod world;
 
@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kit_aws::{Adoptions, AwsSource, of_administrator, of_importer, of_managers, of_operator};
-use kit_graph::{Cluster, FORMAT_VERSION, Graph, Resource};
+use kit_graph::{Cluster, FORMAT_VERSION, Graph, Instance, Resource};
 use kit_model::{
     Action, Address, Authority, MachineId, MachineState, MetadataQuery, MetadataSource as _, Outcome, Provider as _,
     Volume, VolumeId, VolumeState,
@@ -18,6 +18,33 @@ use world::{World, by_hand, change, create, elastic_ip_by_hand, instance, lab, p
 
 /// Runs one test at a time, because all tests share the log of API calls.
 static TURN: Mutex<()> = Mutex::const_new(());
+
+/// Limits Kit's access key to a policy, until it is dropped.
+struct Limit;
+
+impl Limit {
+    fn to(policy: &Value) -> Self {
+        Self::set(&format!("[{policy}]"));
+        lab("calls-clear", None);
+        Self
+    }
+
+    fn set(policies: &str) {
+        let key = std::env::var("AWS_ACCESS_KEY_ID").expect("the lab's key");
+        lab(&format!("policies/{key}"), Some(policies));
+    }
+}
+
+impl Drop for Limit {
+    fn drop(&mut self) {
+        Self::set("[]");
+    }
+}
+
+/// Returns the calls that IAM has denied. Kit ignores the errors of some.
+fn denied() -> Vec<String> {
+    serde_json::from_str(&lab("denied", None)).expect("a list")
+}
 
 /// Returns the actions that a policy allows.
 fn allowed(policy: &Value) -> BTreeSet<String> {
@@ -33,7 +60,7 @@ fn allowed(policy: &Value) -> BTreeSet<String> {
 fn asked_for() -> BTreeSet<String> {
     let calls: Vec<Value> = serde_json::from_str(&lab("calls", None)).expect("the log of calls");
     let mut asked = BTreeSet::new();
-    for call in &calls {
+    for call in calls.iter().filter(|call| call["by"] == "aws-sdk-rust") {
         let action = call["action"].as_str().expect("an action");
         let has =
             |start: &str| call["params"].as_object().is_some_and(|all| all.keys().any(|key| key.starts_with(start)));
@@ -52,6 +79,9 @@ fn asked_for() -> BTreeSet<String> {
                 "ec2:DescribeVpcs",
             ];
             asked.extend(implied.map(str::to_owned));
+        }
+        if has("InstanceMarketOptions.") || action == "CreateNatGateway" {
+            asked.insert("iam:CreateServiceLinkedRole".to_owned());
         }
         if action == "iam:CreateRole" {
             asked.insert("iam:TagRole".to_owned());
@@ -114,7 +144,7 @@ async fn managers_policy_matches_calls() {
     world.provider.ensure_manager_role(&spec).await.expect("ready");
     // A new provider, like in another process, without the cache of the operator's.
     world.provider = provider_of(&world.cluster);
-    lab("calls-clear", None);
+    let limit = Limit::to(&of_managers(&spec));
     world.provider.cluster_claim(&world.cluster).await.expect("asked").expect("there");
     let volume = life_of_a_member(&world, "managers.m1").await;
     done(&world, Action::MarkFormed { volume: volume.clone() }).await;
@@ -136,8 +166,33 @@ async fn managers_policy_matches_calls() {
     let request = kit_model::MachineRequest { machine: spot, ..world.request("workers.2", 1, None) };
     done(&world, Action::CreateMachine(Arc::new(request))).await;
     in_state(&world, &"workers.2".into(), MachineState::Running).await;
-    assert_eq!(asked_for(), allowed(&of_managers(&spec)));
+    assert_eq!((asked_for(), denied()), (allowed(&of_managers(&spec)), vec![]));
+    let others = by_hand("print(ec2.create_volume(Size=1, AvailabilityZone='us-east-1a')['VolumeId'])").remove(0);
+    let refusal = world.call(Action::RetireVolume { volume: others.as_str().into() }).await;
+    assert!(denied().concat().contains("ec2:CreateTags on resource"), "a volume of others: {refusal:?}");
+    drop(limit);
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
+}
+
+/// Returns the operator's policy for a cluster with these resources.
+fn operator_policy<'r>(world: &World, resources: impl Iterator<Item = &'r (Address, Arc<Instance>)>) -> Value {
+    let resources = resources.map(|(address, resource)| Resource {
+        address: address.to_string(),
+        kind: resource.kind.clone(),
+        properties: resource.properties.clone(),
+        depends_on: Vec::new(),
+    });
+    of_operator(&Graph {
+        version: FORMAT_VERSION,
+        hash: String::new(),
+        cluster: Cluster { name: world.cluster.clone(), provider: spec(world).provider, leader: None },
+        resources: resources.collect(),
+        groups: Vec::new(),
+        outputs: [].into_iter().collect(),
+        lookups: [("aws.image(\"debian-13-*\")".to_owned(), "ami-1".into())].into_iter().collect(),
+        fingerprints: [].into(),
+        provenance: [].into(),
+    })
 }
 
 #[tokio::test]
@@ -152,11 +207,15 @@ async fn operator_policy_matches_calls() {
     let [elastic_ip, _] = elastic_ip_by_hand();
     let mut adoptions = world.network();
     adoptions.push(("entry".into(), world.interface(2, &elastic_ip)));
-    lab("calls-clear", None);
+    adoptions.push(("nat".into(), instance("aws.NatGateway", &[("vpc", world::reference("net.vpc"))])));
+    let limit = Limit::to(&of_administrator(&spec(&world)));
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
     assert_eq!(asked_for(), allowed(&of_administrator(&spec(&world))));
-    lab("calls-clear", None);
+    drop(limit);
+    let web = world.load_balancer("ab", r#"[{"port": 80, "target_port": 8080}]"#);
+    let policy = operator_policy(&world, adoptions.iter().chain([&("web".into(), Arc::clone(&web))]));
+    let limit = Limit::to(&policy);
     let provider = instance("aws.Provider", &[("region", "us-east-1".into())]);
     let question = MetadataQuery {
         path: "image".to_owned(),
@@ -176,14 +235,18 @@ async fn operator_policy_matches_calls() {
     done(&world, change(address.as_str(), Arc::new(firewall))).await;
     world.add_load_balancer().await;
     world.add_public_subnet("b").await;
-    let web = world.load_balancer("ab", r#"[{"port": 80, "target_port": 8080}]"#);
-    done(&world, change("web", Arc::clone(&web))).await;
+    done(&world, change("web", web)).await;
     for address in ["web", "a", "b"] {
         world.provider.remove_resource(&world.uid, &address.into()).await.expect("removed");
     }
-    adoptions.push(("web".into(), web));
-    world.provider.check_machines(&[world.request("managers.m1", 1, None)]).await.expect("it can be created");
+    let mut request = world.request("a.m1", 1, None);
+    Arc::make_mut(&mut request.machine).properties.insert("key".to_owned(), world.cluster.as_str().into());
+    by_hand(&format!("ec2.create_key_pair(KeyName='{}')", world.cluster));
+    world.provider.check_machines(&spec(&world), &[request]).await.expect("it can be created");
+    assert_eq!(world.provider.check_new_cluster(&spec(&world)).await, [""; 0]);
     let volume = life_of_a_member(&world, "managers.m1").await;
+    let machine = world.provider.list(&world.uid, &[]).await.expect("listed").machines.remove(0);
+    world.provider.console_output(&machine.id).await.expect("read");
     let properties = Arc::new([("size".to_owned(), "2GiB".into())].into_iter().collect());
     for _ in 0..2 {
         // A repeated request must not fail, although EC2 refuses a second change for hours.
@@ -201,29 +264,14 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
         world.provider.remove_resource(&world.uid, address).await.expect("removed");
     }
     world.provider.snapshots(&world.uid, &"a.m1".into()).await.expect("listed");
+    assert_eq!(denied(), [""; 0]);
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
-    adopted.provider.remove_resource(&adopted.uid, &"net.vpc".into()).await.expect("released");
-    let resources = adoptions.into_iter().map(|(address, described)| Resource {
-        address: address.to_string(),
-        kind: described.kind.clone(),
-        properties: described.properties.clone(),
-        depends_on: Vec::new(),
-    });
-    let graph = Graph {
-        version: FORMAT_VERSION,
-        hash: String::new(),
-        cluster: Cluster { name: world.cluster.clone(), provider: (*provider).clone(), leader: None },
-        resources: resources.collect(),
-        groups: Vec::new(),
-        outputs: [].into_iter().collect(),
-        lookups: [("aws.image(\"debian-13-*\")".to_owned(), "ami-1".into())].into_iter().collect(),
-        fingerprints: [].into(),
-        provenance: [].into(),
-    };
-    let policy = of_operator(&graph);
+    drop(limit);
     let mut asked = asked_for();
-    assert!(asked.remove("ec2:CreateSubnetCidrReservation"), "created manually");
-    assert_eq!(asked, allowed(&policy));
+    assert!(asked.remove("secretsmanager:DeleteSecret"), "denied without secrets, and ignored");
+    let _limit = Limit::to(&operator_policy(&adopted, adopted.network().iter()));
+    adopted.provider.remove_resource(&adopted.uid, &"net.vpc".into()).await.expect("released");
+    assert_eq!(&asked | &asked_for(), allowed(&policy));
     let statements = policy["Statement"].as_array().expect("statements").iter();
     // Elastic IPs belong to the account and have no tags of the cluster: only those in the file can be associated.
     let gives = |statement: &&Value| statement["Action"].to_string().contains("ec2:AssociateAddress");
@@ -236,7 +284,7 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
         let of = statement["Resource"].as_array().expect("resource types");
         let kind = |arn: &Value| arn.as_str().and_then(|arn| arn.rsplit(':').next().map(str::to_owned));
         let kinds: Vec<_> = of.iter().filter_map(kind).collect();
-        assert_eq!(kinds, ["internet-gateway/*", "subnet/*", "vpc/*"]);
+        assert_eq!(kinds, ["internet-gateway/*", "subnet/*", "vpc/*", "natgateway/*"]);
         assert_eq!(statement["Condition"]["StringEquals"]["aws:ResourceTag/kit:cluster"], world.cluster.as_str());
     }
 }
@@ -248,9 +296,10 @@ async fn importer_policy_matches_calls() {
     let [vpc, lan, way] = world::network_by_hand(&world);
     let volume = world::volume_by_hand(&lan, 1);
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
-    lab("calls-clear", None);
     let names = ["net.vpc", "net.lan", "net.gateway", "a.m1"];
     let adoptions: Adoptions = names.map(Address::from).into_iter().zip([vpc, lan, way, volume]).collect();
+    let policy = of_importer(&spec(&world), &Vec::from_iter(adoptions.clone())).expect("a policy");
+    let limit = Limit::to(&policy);
     provider_of(&world.cluster).cluster_claim(&world.cluster).await.expect("asked").expect("there");
     world.provider.check_adoptions(None, &spec(&world), &adoptions).await.expect("they match");
     world.provider.adopt(&world.uid, &spec(&world), &adoptions).await.expect("adopted");
@@ -272,14 +321,12 @@ async fn importer_policy_matches_calls() {
         .expect_err("the security group is missing");
     assert!(why.message.contains("net.firewall does not exist yet"), "{why:?}");
     by_hand(&format!("ec2.terminate_instances(InstanceIds=['{}'])", machine[0]));
-    let calls = &calls | &asked_for().into_iter().filter(|call| call != "ec2:TerminateInstances").collect();
-    let adoptions: Vec<(Address, String)> = adoptions.into_iter().collect();
-    let policy = of_importer(&spec(&world), &adoptions).expect("a policy");
-    assert_eq!(calls, allowed(&policy));
+    assert_eq!(&calls | &asked_for(), allowed(&policy));
+    drop(limit);
     let ownership = policy["Statement"].as_array().expect("statements").iter();
     let ownership =
         ownership.filter(|statement| statement["Action"] == "ec2:CreateTags").map(|ownership| &ownership["Resource"]);
-    let ids = adoptions.iter().map(|(_, id)| id.as_str());
+    let ids = adoptions.values().map(String::as_str);
     assert!(ownership.flat_map(|arns| arns.as_array().expect("ARNs")).zip(ids).all(|(arn, id)| {
         arn.as_str().is_some_and(|arn| arn.starts_with("arn:aws:ec2:us-east-1:") && arn.ends_with(id))
     }));

@@ -203,6 +203,9 @@ impl Machine {
         let replaced = [
             (path, format!("PATH={root}/bin:{root}/tools\n")),
             ("/var/lib/kit", format!("{root}/kit")),
+            ("/dev/console", format!("{root}/console")),
+            ("/etc/sudoers.d", root.to_string()),
+            ("/etc/ssh", root.to_string()),
             ("/usr/local/bin /opt/bin", format!("{root}/bin")),
             ("/var/lib/cloud/scripts/per-boot", format!("{root}/each-boot")),
             ("/etc/systemd/system/multi-user.target.wants", format!("{root}/units")),
@@ -355,12 +358,36 @@ fn interrupted_boot_is_repeated_at_the_next_start() {
 }
 
 #[test]
+fn first_machine_shows_its_login_and_waits_for_kitc() {
+    on_each(machines(), |machine| {
+        let sudoers = "# User rules for admin\nadmin ALL=(ALL) NOPASSWD:ALL\n";
+        fs::write(machine.path("90-cloud-init-users"), sudoers).unwrap();
+        fs::write(machine.path("ssh_host_ed25519_key.pub"), "ssh-ed25519 AAAA root@ip\n").unwrap();
+        let console = || fs::read_to_string(machine.path("console")).unwrap_or_default();
+        let data = UserData { boot: &document(), managers: &[], program: None, setup: None, revision: None };
+        thread::scope(|scope| {
+            let booting = scope.spawn(|| machine.boot(&data));
+            while !console().contains("waiting") && !booting.is_finished() {
+                thread::sleep(Duration::from_millis(20));
+            }
+            // Another process writes it: a file that this one holds open while a test forks cannot run.
+            fs::write(machine.path("sent"), KITC).unwrap();
+            let install = "cp sent part && chmod 755 part && mv part bin/kitc";
+            Command::new("sh").args(["-c", install]).current_dir(machine.root.path()).status().unwrap();
+            machine.assert_booted(&booting.join().unwrap(), KITC);
+        });
+        let expected =
+            "\nkit: user admin\n\nkit: host key ssh-ed25519 AAAA root@ip\n\nkit: waiting for kitc over SSH\n";
+        assert_eq!(console(), expected);
+    });
+}
+
+#[test]
 fn kitc_of_the_image_runs_if_no_other_is_set() {
     on_each(machines(), |machine| {
         let server = Server::answering(vec![Answer::Whole(KITC.to_owned())]);
         let (boot, program) = (document(), program(&server));
         let none = UserData { boot: &boot, managers: &[], program: None, setup: None, revision: None };
-        machine.assert_refused(&machine.boot(&none), "this image has no kitc. Add kitc = { url, sha256 }");
         let named = UserData { program: Some(&program), ..none };
         // Replaced, because its hash differs from the configured one.
         machine.image_has_kitc("#!/bin/sh\nexit 7\n");

@@ -1,9 +1,15 @@
 # Prelude of all user data scripts: installs kitc and boots the machine. POSIX shell that runs on minimal images.
 
-kit_say() { echo "kit: $*" >&2; }
+# Operators read these lines through EC2. The first line break ends a login prompt.
+kit_console() { printf '\nkit: %s\n' "$*" >>"$KIT_CONSOLE"; } 2>/dev/null
+
+kit_say() {
+  echo "kit: $*" >&2
+  kit_console "$*"
+}
 
 kit_die() {
-  kit_say "$*"
+  kit_say "boot failed: $*"
   exit 1
 }
 
@@ -36,6 +42,22 @@ kit_keep() {
   [ ! -d "$KIT_EACH_BOOT" ] || ln -sf "$KIT_DIR/start" "$KIT_EACH_BOOT/kit"
   sync
 }
+
+# Tells operators how to log in: the user to whom cloud-init gave sudo, and the host key.
+kit_login() {
+  # EC2 keeps only 64 KiB of output, and the kernel prints several lines for each container.
+  [ ! -c "$KIT_CONSOLE" ] || dmesg -n 4
+  while read -r kit_user kit_rule; do
+    case $kit_rule in
+      *NOPASSWD:ALL)
+        echo "$kit_user" >"$KIT_DIR/user"
+        kit_console "user $kit_user"
+        break
+        ;;
+    esac
+  done </etc/sudoers.d/90-cloud-init-users
+  kit_console "host key $(cat /etc/ssh/ssh_host_ed25519_key.pub)"
+} 2>/dev/null
 
 kit_has() { command -v "$1" >/dev/null 2>&1; }
 
@@ -169,8 +191,16 @@ kit_program() {
   done
   KIT_URL=$kit_fallback
   if [ -z "$KIT_URL" ]; then
-    [ -n "$kit_own" ] || kit_die "this image has no kitc. Add kitc = { url, sha256 } to the machine in the cluster's file"
-    KITC=$kit_own
+    KITC=${kit_own:-$KITC}
+    # The operator who creates a machine sends the program if it is no release.
+    [ -e "$KITC" ] || [ -n "$KIT_MANAGERS" ] || kit_say "waiting for kitc over SSH"
+    kit_end=$(($(kit_uptime) + 3600))
+    until [ -e "$KITC" ]; do
+      [ -z "$KIT_MANAGERS" ] || kit_die "no manager sent kitc"
+      # The operator is gone, and a running machine costs money. `kitc apply` starts it again.
+      [ "$(kit_uptime)" -lt "$kit_end" ] || poweroff
+      sleep 1
+    done
     return
   fi
   kit_shown=${KIT_URL%%\?*}
@@ -192,7 +222,7 @@ kit_program() {
     rm -f "$KITC.part"
     kit_say "cannot fetch kitc from $kit_shown, try $kit_try of $KIT_TRIES: $kit_why"
     if [ "$kit_try" -ge "$KIT_TRIES" ] || [ $((kit_end - $(kit_uptime))) -le "$kit_pause" ]; then
-      kit_die "boot failed: cannot fetch kitc from $kit_shown. Check the URL, and that this machine can reach it. A replacement machine tries again"
+      kit_die "cannot fetch kitc from $kit_shown. Check the URL, and that this machine can reach it"
     fi
     sleep "$kit_pause"
     kit_try=$((kit_try + 1))
@@ -206,9 +236,9 @@ kit_boot() {
   [ "$0" != "$KIT_DIR/start" ] || exec "$KITC" boot "$KIT_DIR/boot.json"
   "$KITC" boot "$KIT_DIR/boot.json" && exit 0
   if [ -d /run/systemd/system ] && systemctl start --no-block kit-boot; then
-    kit_die "boot failed; retrying, see journalctl -u kit-boot"
+    kit_die "retrying, see journalctl -u kit-boot"
   fi
-  kit_die "boot failed; to continue, run $KITC boot $KIT_DIR/boot.json"
+  kit_die "to continue, run $KITC boot $KIT_DIR/boot.json"
 }
 
 umask 077
@@ -226,8 +256,10 @@ KIT_MANAGER_SECONDS=60
 # which doubles the limit.
 KIT_FETCH_BLOCKS=1048576
 KIT_DIR=/var/lib/kit
+KIT_CONSOLE=/dev/console
 # cloud-init runs the scripts in this directory at each start of the machine.
 KIT_EACH_BOOT=/var/lib/cloud/scripts/per-boot
 KIT_SERVICE=/etc/systemd/system/multi-user.target.wants/kit-boot.service
 mkdir -p "$KIT_DIR" || kit_die "cannot create $KIT_DIR"
 kit_keep
+kit_login

@@ -7,7 +7,7 @@ use kit_graph::{SecretText, Secrets};
 use kit_model::{Action, ErrorClass, Outcome, Provider as _};
 
 use crate::world::{self, by_hand, provider_of};
-use crate::{changes, class, turn};
+use crate::{changes, class, fault, turn};
 
 #[tokio::test]
 async fn cluster_claim_is_the_managers_role() {
@@ -22,6 +22,23 @@ async fn cluster_claim_is_the_managers_role() {
     assert_eq!(world.call(Action::CreateMachine(Arc::new(request))).await, Outcome::Done);
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     assert_eq!(world.provider.cluster_claim(&world.cluster).await, Ok(None));
+}
+
+/// IAM is eventually consistent: each call about a new role can fail at first, and so can the deletion of one that just lost its policy.
+#[tokio::test]
+async fn stale_answers_of_iam_are_repeated() {
+    let Some((world, _turn)) = turn().await else { return };
+    for action in ["iam:GetRole", "iam:GetRole", "iam:PutRolePolicy", "iam:AddRoleToInstanceProfile"] {
+        fault(action, "NoSuchEntity", 404, false);
+    }
+    world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
+    world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
+    let role = format!("kit-{}", world.cluster);
+    let policies =
+        by_hand(&format!("print(*boto3.client('iam').list_role_policies(RoleName='{role}')['PolicyNames'])"));
+    assert_eq!(policies, ["kit"]);
+    fault("iam:DeleteRole", "DeleteConflict", 409, false);
+    world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
 }
 
 /// The first manager reads the secrets from another process, until they are deleted.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use kit_aws::AwsSource;
 use kit_graph::{Instance, Value};
-use kit_model::{Action, Address, ErrorClass, Outcome, Provider as _};
+use kit_model::{Action, Address, ErrorClass, MetadataQuery, MetadataSource as _, Outcome, Provider as _};
 
-use crate::world::{World, by_hand, change, create, instance, reference};
+use crate::world::{World, by_hand, change, create, instance, reference, spec};
 use crate::{changes, class, fault, running, turn};
 
 /// Creates the subnet 10.N.`number`.0/24 in a zone.
@@ -66,7 +67,7 @@ async fn existing_network_is_used_and_not_changed() {
     let [cidr, _] = world.cidrs();
     let made = by_hand(&format!(
         "vpc = ec2.create_vpc(CidrBlock='{cidr}')['Vpc']['VpcId']
-lan = ec2.create_subnet(VpcId=vpc, CidrBlock='{}')['Subnet']['SubnetId']
+lan = ec2.create_subnet(VpcId=vpc, CidrBlock='{}', AvailabilityZone='us-east-1a')['Subnet']['SubnetId']
 print(vpc, lan, ec2.create_security_group(GroupName='company', Description='company', VpcId=vpc)['GroupId'])",
         cidr.replace(".0.0/16", ".8.0/24")
     ));
@@ -140,7 +141,8 @@ async fn machines_are_compared_with_offers() {
         kit_model::MachineRequest { machine: Arc::new(machine), ..world.request("w.1", 1, None) }
     };
     let check = async |fields: &[(&str, Value)]| {
-        let checked = world.provider.check_machines(&[world.request("m.1", 1, None), with(fields)]).await;
+        let checked =
+            world.provider.check_machines(&spec(&world), &[world.request("m.1", 1, None), with(fields)]).await;
         checked.map_err(|(address, why)| format!("{address}: {why}"))
     };
     assert_eq!(check(&[]).await, Ok(()));
@@ -153,6 +155,89 @@ async fn machines_are_compared_with_offers() {
     assert!(gone.contains("ami-00000000000000bad"), "{gone}");
     let small = check(&[("disk", "1GiB".into())]).await.expect_err("the image is larger");
     assert!(small.contains("its disk has 1 GiB"), "{small}");
+    let key = check(&[("key", "lost".into())]).await.expect_err("it does not exist");
+    assert!(key.starts_with("w.1: EC2 key pair `lost` does not exist in us-east-1"), "{key}");
+}
+
+/// The zone of us-east-1 without t3 instances. The lab chooses it for a subnet without a zone, as EC2 may.
+const SMALL_ZONE: &str = "us-east-1e";
+
+#[tokio::test]
+async fn subnet_without_zone_gets_one_with_the_instance_types() {
+    let _turn = crate::TURN.lock().await;
+    let Some(world) = crate::world::empty_world() else { return };
+    world.provider.set_first_spec(&spec(&world));
+    for (address, mut resource) in world.network() {
+        Arc::make_mut(&mut resource).properties.remove("zone");
+        assert_eq!(world.call(create(&world.uid, &address, resource)).await, Outcome::Done, "{address}");
+    }
+    running(&world, "a.m1", 1).await;
+}
+
+#[tokio::test]
+async fn member_in_a_zone_without_its_type_is_refused() {
+    let Some((world, _turn)) = turn().await else { return };
+    let mut spec = spec(&world);
+    let subnet = spec.resources.iter_mut().find(|resource| resource.instance.kind == "aws.Subnet").expect("a subnet");
+    Arc::make_mut(&mut subnet.instance).properties.insert("zone".to_owned(), SMALL_ZONE.into());
+    let (address, why) = world.provider.check_machines(&spec, &[world.request("a.m1", 1, None)]).await.unwrap_err();
+    assert_eq!(address.as_str(), "a.m1");
+    assert!(why.starts_with("zone us-east-1e does not offer t3.small; these zones do: us-east-1a, "), "{why}");
+}
+
+#[tokio::test]
+async fn worker_skips_a_zone_without_its_type() {
+    let Some((world, _turn)) = turn().await else { return };
+    subnet_in(&world, SMALL_ZONE, 2).await;
+    let second = || Action::CreateMachine(Arc::new(world.request("w.2", 1, None)));
+    fault("RunInstances", "InsufficientInstanceCapacity", 400, false);
+    let first = world.call(Action::CreateMachine(Arc::new(world.request("w.1", 1, None)))).await;
+    assert_eq!(class(&first).0, ErrorClass::Capacity, "the other zone may get capacity again");
+    assert_eq!(world.call(second()).await, Outcome::Done);
+    assert_eq!(zones_of(&world, "w"), ["us-east-1a"]);
+}
+
+/// The cluster keeps its ID if its Swarm was never initialized, and EC2 remembers client tokens.
+#[tokio::test]
+async fn network_is_created_again_after_its_removal() {
+    let Some((world, _turn)) = turn().await else { return };
+    for (address, _) in world.network().iter().rev() {
+        world.provider.remove_resource(&world.uid, address).await.expect("removed");
+    }
+    world.list().await;
+    for (address, resource) in world.network() {
+        assert_eq!(world.call(create(&world.uid, &address, resource)).await, Outcome::Done, "{address}");
+    }
+}
+
+/// As for staging and production in one account.
+#[tokio::test]
+async fn existing_vpc_is_told_apart_from_one_with_the_same_addresses() {
+    let _turn = crate::TURN.lock().await;
+    let Some(world) = crate::world::empty_world() else { return };
+    let [[vpc, subnet, _], [other_vpc, other_subnet, _]] = [(); 2].map(|()| crate::world::network_by_hand(&world));
+    by_hand(&format!(
+        "ec2.create_tags(Resources=['{subnet}', '{other_subnet}'], Tags=[dict(Key='Name', Value='{}')])
+ec2.create_network_interface(SubnetId='{other_subnet}', PrivateIpAddress='{}')",
+        world.cluster,
+        world.ip(1)
+    ));
+    assert_eq!(world.list().await.unmanaged, []);
+
+    let look_up = async |vpc: &str| {
+        let arguments = [("name", world.cluster.as_str()), ("tag", "Name"), ("vpc", vpc)];
+        let query = MetadataQuery {
+            path: "subnets".to_owned(),
+            arguments: arguments.map(|(name, value)| (name.to_owned(), value.into())).into(),
+            provider: Some(spec(&world).provider),
+            cluster: None,
+        };
+        format!("{:?}", tokio::task::spawn_blocking(move || AwsSource.look_up(&query)).await.expect("it ends"))
+    };
+    let all = look_up("*").await;
+    assert!(all.contains("are in several VPCs") && all.contains(&other_vpc), "{all}");
+    let own = look_up(&vpc).await;
+    assert!(own.contains(&subnet) && !own.contains(&other_subnet), "{own}");
 }
 
 #[tokio::test]

@@ -121,7 +121,10 @@ pub async fn until<T>(world: &World, what: &str, see: impl Fn(&Inventory) -> Opt
 pub fn by_hand(script: &str) -> Vec<String> {
     let tool = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/lab/ec2");
     let script = format!("import boto3\nec2 = boto3.client('ec2')\n{script}");
-    let done = std::process::Command::new(tool).args(["python", "-c", &script]).output().expect("the lab's own client");
+    // A test may limit the key that Kit uses.
+    let mut python = std::process::Command::new(tool);
+    python.env("AWS_ACCESS_KEY_ID", "root").args(["python", "-c", &script]);
+    let done = python.output().expect("the lab's own client");
     assert!(done.status.success(), "{done:?}");
     String::from_utf8_lossy(&done.stdout).split_whitespace().map(str::to_owned).collect()
 }

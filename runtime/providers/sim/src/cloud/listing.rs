@@ -190,11 +190,11 @@ impl SimCloud {
         let created = |made_ms: u64| Some(self.wall_ms(made_ms, at));
         let machines = self.machines.values().filter(|machine| machine.ownership.uid == *uid).map(|machine| {
             let (type_name, created_wall_ms) = (machine.type_name.clone(), created(machine.made_ms));
-            (machine.id.to_string(), Details { type_name, created_wall_ms, size: None })
+            (machine.id.to_string(), Details { type_name, created_wall_ms, ..Details::default() })
         });
         let volumes = self.volumes.values().filter(|volume| volume.ownership.uid == *uid).map(|volume| {
             let (size, created_wall_ms) = (volume.size.clone(), created(volume.made_ms));
-            (volume.id.to_string(), Details { size, created_wall_ms, type_name: None })
+            (volume.id.to_string(), Details { size, created_wall_ms, ..Details::default() })
         });
         machines.chain(volumes).collect()
     }

@@ -1,0 +1,158 @@
+//! Checks of an account before a cluster uses it: its vCPU quota, the operator's permissions and way in, and the source of the first `kitc`.
+//!
+//! A check passes if AWS does not answer it. The launch then reports the reason.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use aws_sdk_ec2::types::{self as ec2, ResourceType};
+use kit_graph::{Properties, Value};
+use kit_model::{Address, GroupSpec, Spec};
+
+use crate::connection::Connection;
+use crate::errors::Failure;
+use crate::listing::{PAGE, filter};
+use crate::machines::is_spot;
+use crate::policy::types_of;
+use crate::references::{security_groups, text};
+use crate::tags;
+
+/// "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances", in vCPUs. A new account has 5. Source: "Amazon EC2 instance type
+/// quotas" in the EC2 Instance Types guide.
+pub(crate) const VCPU_QUOTA: &str = "L-1216C47A";
+
+/// True if instances of this type count towards [`VCPU_QUOTA`].
+fn is_standard(instance_type: &str) -> bool {
+    let has_own_quota = ["dl", "hpc", "inf", "mac", "trn"].iter().any(|family| instance_type.starts_with(family));
+    !has_own_quota && instance_type.starts_with(['a', 'c', 'd', 'h', 'i', 'm', 'r', 't', 'z'])
+}
+
+/// Returns the preferred instance type of a machine, if it counts towards [`VCPU_QUOTA`].
+fn counted_type(machine: &Properties) -> Option<&str> {
+    types_of(machine).next().filter(|instance_type| is_standard(instance_type) && !is_spot(machine))
+}
+
+/// Returns a warning if the first manager is only in security groups of the file, and none opens port 22.
+pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
+    let opens_ssh = |group: &Value| {
+        let Value::Ref(id) = group else { return true };
+        let firewall = spec.resources.iter().find(|it| id.strip_suffix(".id") == Some(it.address.as_str()));
+        let Some(Value::List(rules)) = firewall.and_then(|it| it.instance.properties.get("allow")) else {
+            return false;
+        };
+        rules.iter().any(|rule| rule.get("port") == Some(&Value::Int(22)))
+    };
+    let is_closed = !security_groups(&spec.seed()?.machine.properties).any(opens_ssh);
+    is_closed.then(|| {
+        "port 22 is closed, so only Session Manager can reach the managers to change the cluster. Add `allow = [{ port = 22, from = CIDR }]` \
+         to the network"
+            .to_owned()
+    })
+}
+
+impl Connection {
+    /// Checks that the machines of `spec` fit into the vCPU quota, beside the other instances of the region. Returns the first machine that
+    /// does not, and the reason. A file that needs no more vCPUs than the cluster has now always passes.
+    pub(crate) async fn check_quota(&self, spec: &Spec) -> Result<(), (Address, String)> {
+        let addresses = spec.groups.values().flat_map(GroupSpec::addresses);
+        let machines: Vec<(Address, &str)> = addresses
+            .filter_map(|address| Some((address.clone(), counted_type(&spec.machine_of(&address)?.properties)?)))
+            .collect();
+        let Some(quota) = self.vcpu_quota().await else { return Ok(()) };
+        let Some(running) = self.counted_instances().await else { return Ok(()) };
+        let running_types = running.iter().filter_map(|instance| Some(instance.instance_type()?.as_str()));
+        let types = machines.iter().map(|(_, instance_type)| *instance_type).chain(running_types);
+        let Some(vcpus) = self.vcpus_of(types.collect()).await else { return Ok(()) };
+        let vcpus = |instance_type: &str| vcpus.get(instance_type).copied().unwrap_or(0);
+
+        let (mut own, mut others) = (0, 0);
+        for instance in &running {
+            let is_own = tags::by_name(instance.tags()).get(tags::CLUSTER) == Some(&spec.cluster);
+            *(if is_own { &mut own } else { &mut others }) +=
+                instance.instance_type().map_or(0, |it| vcpus(it.as_str()));
+        }
+        let needed: i64 = machines.iter().map(|(_, instance_type)| vcpus(instance_type)).sum();
+        let mut used = others;
+        let first_too_many = machines.iter().find(|(_, instance_type)| {
+            used += vcpus(instance_type);
+            used > quota
+        });
+        let Some((address, _)) = first_too_many.filter(|_| needed > own) else { return Ok(()) };
+        let (region, wanted) = (&self.region, needed + others);
+        let in_use = if others > 0 { format!(", of which other instances use {others}") } else { String::new() };
+        let why = format!(
+            "the cluster needs {needed} vCPUs, and the account's quota in {region} is {quota}{in_use}. Use fewer or smaller machines, or \
+             run `aws service-quotas request-service-quota-increase --region {region} --service-code ec2 --quota-code {VCPU_QUOTA} \
+             --desired-value {wanted}`"
+        );
+        Err((address.clone(), why))
+    }
+
+    async fn vcpu_quota(&self) -> Option<i64> {
+        let answer = self.quotas.get_service_quota().service_code("ec2").quota_code(VCPU_QUOTA).send().await.ok()?;
+        #[expect(clippy::cast_possible_truncation, reason = "a quota of vCPUs is a whole number")]
+        Some(answer.quota?.value? as i64)
+    }
+
+    /// Returns all instances of the region that count towards [`VCPU_QUOTA`].
+    async fn counted_instances(&self) -> Option<Vec<ec2::Instance>> {
+        let running = filter("instance-state-name", ["pending", "running"].map(str::to_owned));
+        let pages = self.reader.describe_instances().filters(running).into_paginator().page_size(PAGE).items().send();
+        let reservations = pages.collect::<Result<Vec<_>, _>>().await.ok()?;
+        let instances = reservations.into_iter().flat_map(|reservation| reservation.instances.unwrap_or_default());
+        let is_counted = |instance: &ec2::Instance| {
+            instance.instance_lifecycle().is_none()
+                && instance.instance_type().is_some_and(|it| is_standard(it.as_str()))
+        };
+        Some(instances.filter(is_counted).collect())
+    }
+
+    async fn vcpus_of(&self, types: BTreeSet<&str>) -> Option<BTreeMap<String, i64>> {
+        let by_name = filter("instance-type", types.into_iter().map(str::to_owned));
+        let pages = self.reader.describe_instance_types().filters(by_name).into_paginator().items().send();
+        let offers = pages.collect::<Result<Vec<_>, _>>().await.ok()?;
+        let vcpus = |offer: ec2::InstanceTypeInfo| {
+            Some((offer.instance_type?.as_str().to_owned(), i64::from(offer.v_cpu_info?.default_v_cpus?)))
+        };
+        Some(offers.into_iter().filter_map(vcpus).collect())
+    }
+
+    /// Returns a warning if the caller may not create a volume or the VPC of a cluster. Dry runs show that. Other resources need a VPC first.
+    pub(crate) async fn permission_warning(&self, spec: &Spec) -> Option<String> {
+        let tagged = |kind| tags::specification(kind, vec![tags::tag(tags::CLUSTER, &spec.cluster)]);
+        let is_denied = |failure: Failure| failure.is("UnauthorizedOperation");
+        let mut denied = Vec::new();
+        let vpc = spec.resources.iter().find(|resource| resource.instance.kind == "aws.Vpc");
+        if let Some(cidr) = vpc.and_then(|vpc| text(&vpc.instance.properties, "cidr")) {
+            let request = self.writer.create_vpc().cidr_block(cidr).tag_specifications(tagged(ResourceType::Vpc));
+            let answer = request.dry_run(true).send().await;
+            denied.extend(answer.is_err_and(|error| is_denied(Failure::of(&error))).then_some("ec2:CreateVpc"));
+        }
+        let request = self.writer.create_volume().size(1).availability_zone(format!("{}a", self.region));
+        let answer = request.tag_specifications(tagged(ResourceType::Volume)).dry_run(true).send().await;
+        denied.extend(answer.is_err_and(|error| is_denied(Failure::of(&error))).then_some("ec2:CreateVolume"));
+        let denied = denied.join(" and ");
+        (!denied.is_empty()).then(|| {
+            format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc iam FILE` prints the policy that it needs")
+        })
+    }
+
+    /// Returns the warning for a first manager that has no URL of `kitc`.
+    pub(crate) async fn program_warning(&self, address: &Address, machine: &Properties) -> String {
+        let image = self.image(text(machine, "image").unwrap_or_default()).await.ok().flatten();
+        let architecture = image.and_then(|image| image.architecture).map(|it| it.as_str().replace("arm64", "aarch64"));
+        let own = std::env::consts::ARCH;
+        let obstacle = match architecture.filter(|architecture| architecture != own) {
+            Some(other) => format!("this kitc is for {own}, and the image is for {other}"),
+            None if text(machine, "key").is_none() => "the machine has no `key` for SSH".to_owned(),
+            None => {
+                return format!(
+                    "this kitc is no release, so {address} cannot download it. Unless its image has kitc, `kitc apply` sends it over SSH: \
+                     port 22 must be open for this computer"
+                );
+            }
+        };
+        format!(
+            "{address} boots only if its image has kitc, because {obstacle}. Add `kitc = {{ url, sha256 }}` to the machine"
+        )
+    }
+}
