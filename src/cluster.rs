@@ -145,12 +145,12 @@ impl ClusterArgs {
             let failure = Failure::new(codes::SECRET_NOT_KEPT, why);
             return Err(failure.with_help(format!("add --secret {parameter}=@FILE")));
         }
-        let kept = match self.manager_operator(&graph.cluster)? {
+        let stored = match self.manager_operator(&graph.cluster)? {
             Some(operator) => block_on(async { Ok(operator.backend.swarm_key().await?) })?,
             None => self.stored_key(&graph)?,
         };
-        let key = match kept {
-            Some(kept) => kept,
+        let key = match stored {
+            Some(key) => key,
             None => {
                 // The Swarm lacks the key of this machine if no manager was reachable when the cluster was created.
                 let own = kit_runtime::key_of(&graph.cluster.name, &self.state_dir)?;

@@ -183,7 +183,7 @@ pub(crate) async fn working_login(logins: Vec<SshLogin>) -> Result<SshLogin, Str
     first_success(attempts).await.map_err(|errors| errors.into_iter().next().unwrap_or_else(no_address))
 }
 
-/// Starts one attempt after the other, until one succeeds. Slow ones continue beside the next, as in RFC 8305.
+/// Starts one attempt after the other, until one succeeds. Slow ones continue in parallel, as in RFC 8305.
 ///
 /// # Errors
 /// The errors of all attempts, in their order.

@@ -99,7 +99,7 @@ pub(crate) struct PinnedKey {
     pub(crate) file: PathBuf,
 }
 
-/// Makes ssh accept only the `pinned` key, whatever its configuration says. A shared connection would skip the check.
+/// Makes ssh accept only the `pinned` key, and overrides its configuration. A shared connection would skip the check.
 fn require_key(ssh: &mut Command, pinned: Option<&PinnedKey>) {
     let Some(PinnedKey { alias, file }) = pinned else { return };
     let file = file.display().to_string().replace('%', "%%");

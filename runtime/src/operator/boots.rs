@@ -29,7 +29,7 @@ const BLIND_PATIENCE: Duration = Duration::from_secs(300);
 /// File in a cluster's directory with the revisions that this computer has given to a first manager, one a line.
 const FIRST_REVISIONS: &str = "first-revisions";
 
-/// What an operator has seen of booting machines.
+/// Observations of booting machines.
 #[derive(Debug, Default)]
 pub(super) struct BootWatch {
     /// First observation of a problem.

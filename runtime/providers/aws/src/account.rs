@@ -50,7 +50,7 @@ pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
 }
 
 impl Connection {
-    /// Checks that the machines of `spec` fit into the vCPU quota, beside the other instances of the region. Returns the first machine that
+    /// Checks that the machines of `spec` fit into the vCPU quota, with the other instances of the region. Returns the first machine that
     /// does not, and the reason. A file that needs no more vCPUs than the cluster has now always passes.
     pub(crate) async fn check_quota(&self, spec: &Spec) -> Result<(), (Address, String)> {
         let addresses = spec.groups.values().flat_map(GroupSpec::addresses);

@@ -90,8 +90,8 @@ async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataErr
         "subnets" => {
             let vpc = argument(question, "vpc").ok().filter(|vpc| vpc != ANY_VPC);
             let filters = [by_tag].into_iter().chain(vpc.map(|vpc| filter("vpc-id", [vpc])));
-            let shown = ec2.describe_subnets().set_filters(Some(filters.collect())).send().await;
-            let subnets = shown.map_err(|error| failed(Failure::of(&error)))?.subnets.unwrap_or_default();
+            let answer = ec2.describe_subnets().set_filters(Some(filters.collect())).send().await;
+            let subnets = answer.map_err(|error| failed(Failure::of(&error)))?.subnets.unwrap_or_default();
             let vpcs: BTreeSet<&str> = subnets.iter().filter_map(|subnet| subnet.vpc_id()).collect();
             if let [first, _, ..] = Vec::from_iter(vpcs.iter().copied())[..] {
                 let vpcs = Vec::from_iter(vpcs).join(", ");

@@ -43,7 +43,7 @@ kit_keep() {
   sync
 }
 
-# Tells operators how to log in: the user to whom cloud-init gave sudo, and the host key.
+# Prints the login for operators: the user that has sudo from cloud-init, and the host key.
 kit_login() {
   # EC2 keeps only 64 KiB of output, and the kernel prints several lines for each container.
   [ ! -c "$KIT_CONSOLE" ] || dmesg -n 4
@@ -184,7 +184,8 @@ kit_program() {
   done
   kit_fallback=$KIT_URL
   for KIT_URL in $KIT_MANAGERS; do
-    if kit_fetch "$KITC.part" "$KIT_MANAGER_SECONDS" && kit_install "$KITC.part" "${KIT_URL##*/}"; then
+    # A manager in the same network gets a minute. Without a URL to try next, it gets five: many machines may download at once.
+    if kit_fetch "$KITC.part" $((${#kit_fallback} ? 60 : 300)) && kit_install "$KITC.part" "${KIT_URL##*/}"; then
       return
     fi
     rm -f "$KITC.part"
@@ -250,8 +251,6 @@ KIT_TRIES=12
 KIT_ALL_SECONDS=480
 # Maximum time for one download: about 15 MB at 50 KB/s.
 KIT_FETCH_SECONDS=300
-# Maximum time for one download from a manager in the same network.
-KIT_MANAGER_SECONDS=60
 # Maximum size of kitc in blocks of 512 bytes: 512 MiB, enough for a debug build. Some shells count blocks of 1024 bytes,
 # which doubles the limit.
 KIT_FETCH_BLOCKS=1048576
