@@ -631,7 +631,8 @@ impl fmt::Display for Condition {
             ),
             Self::UnmanagedNode { node, ip } => {
                 let at = ip.map(|ip| format!(" at {ip}")).unwrap_or_default();
-                write!(f, "node {node}{at} belongs to no member of the file; Kit neither repairs nor removes it")
+                let removal = "Kit removes it only if it goes down and ran on a machine of the cluster";
+                write!(f, "node {node}{at} belongs to no member of the file; {removal}")
             }
             Self::WrongIp { actual, wanted } => {
                 write!(f, "its machine has the IP address {actual}, but the file gives it {wanted}")
