@@ -505,7 +505,7 @@ impl SshTunnel {
         self.ahead_ms
     }
 
-    /// Runs `kitc` with these arguments as root on the manager at `ip` and returns its output. The manager of this tunnel is the jump host.
+    /// Runs `kitc` with these arguments as root on the manager at `ip` and returns its output.
     ///
     /// # Errors
     /// If ssh cannot connect, its user may not become root, or `kitc` fails; the error message of that program.
@@ -556,7 +556,7 @@ impl SshTunnel {
         remote_output(ssh, &there, &format!("{AS_ROOT} {command}"), input).await
     }
 
-    /// Reads the file at `path` on the manager at `ip`. The manager of this tunnel is the jump host.
+    /// Reads the file at `path` on the manager at `ip`.
     pub(crate) async fn file_on(&self, ip: IpAddr, path: &str) -> Result<Vec<u8>, String> {
         if !is_plain(path, "/") {
             return Err(format!("cannot read {path:?}: unsupported characters in the path"));
