@@ -112,6 +112,9 @@ pub struct Details {
     /// Public address of a running machine.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub public_ip: Option<IpAddr>,
+    /// Why the provider terminated a machine without a request, as `CODE: message`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub termination_reason: Option<String>,
 }
 
 /// Write-once tags of a machine or volume, set when it is created.
@@ -296,6 +299,12 @@ impl Inventory {
     #[must_use]
     pub fn has_unreachable_host(&self, address: &Address) -> bool {
         matches!(self.problem_of(address), Some(HostProblem::Unreachable { .. }))
+    }
+
+    /// Returns why the provider terminated a machine without a request, as `CODE: message`.
+    #[must_use]
+    pub fn termination_reason(&self, machine: &Machine) -> Option<&str> {
+        self.details.get(machine.id.as_str())?.termination_reason.as_deref()
     }
 
     /// Returns all volumes, including those without a member.

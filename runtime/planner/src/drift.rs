@@ -131,6 +131,7 @@ struct Observed<'a> {
     services: Option<&'a BTreeMap<Address, ServiceReport>>,
     has_no_leader: bool,
     is_complete: bool,
+    termination_reasons: BTreeMap<&'a Address, &'a str>,
 }
 
 impl<'a> Observed<'a> {
@@ -142,6 +143,7 @@ impl<'a> Observed<'a> {
             services: swarm.map(|swarm| &swarm.services),
             has_no_leader: swarm.is_none(),
             is_complete: inventory.complete,
+            termination_reasons: termination_reasons(inventory),
         };
         for machine in inventory.machines.iter().filter(|machine| !machine.state.is_terminal()) {
             seen.machines.entry(&machine.ownership.address).or_default().push(machine);
@@ -163,7 +165,12 @@ impl<'a> Observed<'a> {
             None | Some([]) if !self.is_complete => {
                 return Some((DriftKind::Unknown, Condition::PartialListing.to_string()));
             }
-            None | Some([]) => return not_ready("no machine".to_owned()),
+            None | Some([]) => {
+                return not_ready(match self.termination_reasons.get(address) {
+                    Some(reason) => format!("no machine; the provider terminated the last one: {reason}"),
+                    None => "no machine".to_owned(),
+                });
+            }
             Some([machine]) => *machine,
             Some(machines) if address.slot().is_some() && machines.iter().any(|it| self.serves(address, it)) => {
                 return Some((DriftKind::Outdated, format!("one of its {} machines will be removed", machines.len())));
@@ -254,4 +261,15 @@ pub const fn machine_state(state: MachineState) -> &'static str {
         MachineState::Terminated => "is terminated",
         MachineState::Unknown => "is in an unknown state",
     }
+}
+
+/// Returns the addresses whose newest machine the provider terminated by itself, with the reason.
+fn termination_reasons(inventory: &Inventory) -> BTreeMap<&Address, &str> {
+    let is_newest = |machine: &&Machine| {
+        let own = &machine.ownership;
+        inventory.machines_of(&own.address).all(|other| other.ownership.generation <= own.generation)
+    };
+    let terminated = inventory.machines.iter().filter(|machine| machine.state.is_terminal());
+    let with_reason = terminated.filter_map(|machine| Some((machine, inventory.termination_reason(machine)?)));
+    with_reason.filter(|(machine, _)| is_newest(machine)).map(|(it, reason)| (&it.ownership.address, reason)).collect()
 }

@@ -28,6 +28,9 @@ const REQUEST_WITHIN: Duration = Duration::from_secs(5);
 /// Timeout for a download, as in the prelude of user data.
 const SENT_WITHIN: Duration = Duration::from_secs(300);
 
+/// Size of one read. Each read waits for another thread: with the default of 4 KiB, a busy manager took minutes for one download.
+const CHUNK_BYTES: usize = 1 << 20;
+
 /// True if the connection begins with an HTTP request. TLS begins with another byte.
 pub(crate) async fn is_http(stream: &TcpStream) -> bool {
     let mut first = [0];
@@ -58,7 +61,8 @@ type Body = BoxBody<Bytes, std::io::Error>;
 async fn opened(path: &std::path::Path) -> std::io::Result<Response<Body>> {
     let file = File::open(path).await?;
     let length = file.metadata().await?.len();
-    let mut response = Response::new(StreamBody::new(ReaderStream::new(file).map_ok(Frame::data)).boxed());
+    let chunks = ReaderStream::with_capacity(file, CHUNK_BYTES);
+    let mut response = Response::new(StreamBody::new(chunks.map_ok(Frame::data)).boxed());
     response.headers_mut().insert(CONTENT_LENGTH, length.into());
     Ok(response)
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, RevisionId, Spec};
 use tokio::time::Instant;
 
+use super::launches::SeenTerminations;
 use super::{Operator, Progress};
 use crate::codes;
 use crate::console::{BootState, ConsoleLog};
@@ -40,6 +41,7 @@ pub(super) struct BootWatch {
     booted: BTreeSet<MachineId>,
     /// Members whose machine runs `kitc`, as far as the operator can know.
     started: BTreeSet<Address>,
+    terminations: SeenTerminations,
 }
 
 impl BootWatch {
@@ -53,7 +55,7 @@ impl Operator {
     /// Reads the console output of the running managers, and sends `kitc` to those that wait for it. Returns the problem of one.
     ///
     /// # Errors
-    /// If a problem has lasted for [`PATIENCE`].
+    /// If a problem has lasted for [`PATIENCE`], and those of [`Self::check_launches`].
     pub(super) async fn watch_boots(
         &self,
         spec: &Spec,
@@ -61,6 +63,7 @@ impl Operator {
         watch: &mut BootWatch,
         progress: &dyn Progress,
     ) -> Result<Option<String>, OperatorError> {
+        self.check_launches(inventory, &mut watch.terminations, progress)?;
         let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
         let machines = members.flat_map(|address| inventory.machines_of(address));
         let mut first_problem = None;

@@ -8,6 +8,7 @@ use kit_model::{Address, BlockedCondition, ClusterState, Condition, MachineState
 use kit_planner::{Drift, DriftKind, drift};
 use tokio::time::{Instant, sleep};
 
+use super::launches::SeenTerminations;
 use super::lost::Lost;
 use super::view::ClusterView;
 use super::{Operator, Progress};
@@ -72,6 +73,7 @@ impl Operator {
     ) -> Result<ClusterView, OperatorError> {
         let deadline = Instant::now() + time_limit;
         let (mut lost, mut refusals) = (Lost::default(), BTreeMap::new());
+        let mut terminations = SeenTerminations::default();
         loop {
             let observe = self.view(Some(spec)).await;
             let cluster_state = observe.as_ref().ok().and_then(|view| view.cluster_state.as_ref());
@@ -87,6 +89,9 @@ impl Operator {
                     }
                     Ok(found) => {
                         self.check_refusals(&view, &mut refusals)?;
+                        if let Ok(inventory) = &view.inventory {
+                            self.check_launches(inventory, &mut terminations, progress)?;
+                        }
                         if let Some(why) = view
                             .cluster_state
                             .as_ref()

@@ -20,6 +20,7 @@ mod follow;
 mod health;
 mod history;
 mod hosts;
+mod launches;
 mod lost;
 mod outage;
 mod outputs;

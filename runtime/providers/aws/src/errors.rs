@@ -145,6 +145,12 @@ pub(crate) fn remedy(code: &str) -> Option<&'static str> {
         quota if quota.ends_with("LimitExceeded") => {
             "delete unused resources of this kind, or raise the account's quota in the Service Quotas console"
         }
+        // Reasons of an instance that ends at its launch. Source: EC2 user guide, "Instance terminates immediately".
+        "Client.InternalError" | "Client.InvalidKMSKey.InvalidState" => {
+            "the KMS key of the disks must be enabled, and its policy must let the operators and the managers' role use it. Without \
+             `disk_key`, it is the account's default key for EBS"
+        }
+        "Client.InvalidSnapshot.NotFound" => "choose another `image`: the snapshot of this one no longer exists",
         "InsufficientFreeAddressesInSubnet" => "use fewer machines, or add a subnet to the network",
         "UnauthorizedOperation" | "AccessDenied" => {
             "`kitc iam FILE` prints the policy that operators need, and `kitc iam FILE --apply` updates the managers' role"

@@ -246,6 +246,7 @@ fn details<'a>(
             type_name: instance.instance_type().map(|kind| kind.as_str().to_owned()),
             created_wall_ms: instance.launch_time().and_then(wall_ms),
             public_ip: instance.public_ip_address().and_then(|ip| ip.parse().ok()),
+            termination_reason: termination_reason(instance),
             size: None,
         };
         (instance.instance_id().unwrap_or_default().to_owned(), details)
@@ -259,6 +260,15 @@ fn details<'a>(
         (volume.volume_id().unwrap_or_default().to_owned(), details)
     });
     instances.chain(volumes).collect()
+}
+
+/// Returns why EC2 terminated an instance by itself. Source: EC2 API reference, `StateReason`. Its message begins with the code.
+fn termination_reason(instance: &ec2::Instance) -> Option<String> {
+    let has_ended = matches!(instance.state()?.name()?.as_str(), "shutting-down" | "terminated");
+    let reason = instance.state_reason().filter(|_| has_ended)?;
+    let (code, message) = (reason.code()?, reason.message().unwrap_or_default());
+    let message = message.strip_prefix(code).map_or(message, |rest| rest.trim_start_matches([':', ' ']));
+    (!code.ends_with("InitiatedShutdown")).then(|| format!("{code}: {message}"))
 }
 
 pub(crate) fn wall_ms(time: &DateTime) -> Option<u64> {
