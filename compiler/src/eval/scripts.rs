@@ -6,7 +6,7 @@ use super::Evaluator;
 use crate::codes;
 use crate::diagnostics;
 use crate::hir::Item;
-use crate::value::{Data, RuntimeValue, Script, Value, ValueMap};
+use crate::value::{Data, ResourceKind, RuntimeValue, Script, Value, ValueMap};
 
 /// The maximum number of variables of a script.
 const MAX_VARIABLES: usize = 1_000;
@@ -30,6 +30,13 @@ impl<'a> Evaluator<'a> {
             let error = if holds_nul(&value) {
                 let message = format!("the value of `{name}` has a NUL character, which no shell supports");
                 Some(Diagnostic::error(codes::SCRIPT_VALUE, span, message))
+            } else if let Some(field) = field_of_member(&value) {
+                let message = format!(
+                    "`{field}` cannot be a script variable: it changes when Kit replaces its machine or volume"
+                );
+                let help =
+                    "use the member's `ip`, which never changes. A script can ask its own machine for other values";
+                Some(Diagnostic::error(codes::SCRIPT_VALUE, span, message).with_help(help))
             } else if variables.len() >= MAX_VARIABLES {
                 Some(Diagnostic::error(codes::TOO_MUCH, span, format!("more than {MAX_VARIABLES} script variables")))
             } else {
@@ -43,6 +50,18 @@ impl<'a> Evaluator<'a> {
             variables.insert(name, value);
         }
         Ok(Script { text: script.text.clone(), variables })
+    }
+}
+
+/// Returns the first runtime field of a member's machine or volume in `value`.
+fn field_of_member(value: &Value) -> Option<&str> {
+    let Data::Runtime(runtime) = &value.data else { return None };
+    match &**runtime {
+        RuntimeValue::Field(resource, address) => {
+            matches!(resource.kind, ResourceKind::Machine | ResourceKind::Volume).then_some(address)
+        }
+        RuntimeValue::Concat(parts) => parts.iter().find_map(field_of_member),
+        RuntimeValue::Secret(_) => None,
     }
 }
 
