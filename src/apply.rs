@@ -7,13 +7,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
 use kit_graph::{Graph, parse_duration_ms};
 use kit_lang::Code;
 use kit_model::{Address, Hook, Spec};
-use kit_runtime::{
-    BOOT_DOCUMENT, Bootstrapped, ControllerExit, ControllerSet, DryRun, EventRecord, EventSink, Hooks, IfRunning,
-    ManagerBackend, Operator, OperatorError, Progress as _, Revision, ThisMachine,
-};
+use kit_operator::{Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Route};
+use kit_provider::Revision;
+use kit_system::OperatorError;
+use kit_system::event_log::{EventRecord, EventSink};
+use kit_system::machine::BOOT_DOCUMENT;
 
 use crate::cluster::{ClusterArgs, block_on};
 use crate::committed::{CompiledForCluster, RefreshArgs};
@@ -26,6 +28,7 @@ use crate::inputs::InputArgs;
 use crate::log::{LogOptions, LoggedEvents};
 use crate::printable::printable_line;
 use crate::progress::ProgressLine;
+use crate::providers::PROVIDERS;
 use crate::status_server::{Listen, Listener, serve};
 use crate::{commit, confirm, interrupt, plan, remote, status, watch_exit};
 
@@ -115,7 +118,7 @@ pub(crate) struct Apply {
     log: LogOptions,
 
     /// Run a new simulated cloud this many times faster than real time
-    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=i64::from(kit_runtime::MAX_PACE)))]
+    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=i64::from(kit_operator::MAX_PACE)))]
     pace: Option<u32>,
 }
 
@@ -179,7 +182,7 @@ impl Apply {
     fn show_hooks(&self, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
         let when =
             if self.run_hooks { "runs on this computer" } else { "runs only with --run-hooks, on this computer" };
-        for group in spec.groups.values().filter(|_| kit_runtime::is_simulated(&spec.provider.kind)) {
+        for group in spec.groups.values().filter(|_| kit_operator::is_simulated(&spec.provider.kind)) {
             let Some(autoscale) = &group.autoscale else { continue };
             let hook = match &autoscale.hook {
                 Hook::Command(script) => {
@@ -220,18 +223,18 @@ impl Apply {
         if !leaders.contains(&member) {
             let known: Vec<&str> = leaders.iter().map(Address::as_str).collect();
             return Err(Failure::new(
-                Code(kit_runtime::codes::NO_SUCH_MEMBER),
+                Code(kit_system::codes::NO_SUCH_MEMBER),
                 format!("{member} is not a manager of cluster {}", graph.cluster.name),
             )
             .with_help(format!("the managers are {}", known.join(", "))));
         }
         let operator = self.operator(graph)?;
-        if !operator.backend.hosts(&member) {
+        if !operator.connection.can_run_controller(&member) {
             return Err(runs_on_its_manager(&member));
         }
         block_on(async {
-            if operator.backend.only_reachable_member().is_none() {
-                operator.backend.set_first_revision(&member, revision).await?;
+            if operator.connection.route() == Route::Simulated {
+                operator.connection.cache_first_revision(&member, revision).await?;
             }
             self.run_one_controller(&operator, member, &revision.spec, listener).await
         })
@@ -249,13 +252,21 @@ impl Apply {
         let engine = remote::engine_of_this_machine()?;
         block_on(async {
             let mut reported = false;
-            let (backend, graph) = loop {
-                let directory = kit_runtime::MANAGER_DIRECTORY;
+            let (connection, graph) = loop {
+                let directory = kit_system::machine::MANAGER_DIRECTORY;
                 let engine = engine.clone();
-                match ManagerBackend::of_this_machine(&machine, engine, directory, &kit_runtime::provider_of).await {
+                match Connection::of_this_machine(
+                    &machine,
+                    engine,
+                    kit_agent::engine_of_this_machine(),
+                    directory,
+                    &PROVIDERS,
+                )
+                .await
+                {
                     Ok(found) => break found,
                     // A new machine has not joined the Swarm yet.
-                    Err(error) if error.code == kit_runtime::codes::NO_MANAGER_ANSWERS => {
+                    Err(error) if error.code == kit_system::codes::NO_MANAGER_ANSWERS => {
                         if !reported {
                             let _ = writeln!(std::io::stderr(), "waiting for the Swarm: {}", error.in_one_line());
                         }
@@ -268,11 +279,10 @@ impl Apply {
                     () = tokio::time::sleep(RETRY_INTERVAL) => {}
                 }
             };
-            backend.save_first_revision(&machine).await?;
             let spec = Revision::of(&graph)?.spec;
-            let join_service = backend.join_service(&machine, &graph, events(self.format))?;
+            let join_service = connection.prepare_controller(&machine, &graph, events(self.format)).await?;
             let join_service = tokio::spawn(join_service.run());
-            let operator = Operator::new(Arc::new(backend));
+            let operator = Operator::new(connection);
             let pruning = tokio::spawn(operator.clone().prune_hosts_while_leading(member.clone(), events(self.format)));
             let ended = self.run_one_controller(&operator, member, &spec, listener).await;
             join_service.abort();
@@ -291,7 +301,7 @@ impl Apply {
     ) -> Result<Exit, Failure> {
         let events = events(self.format);
         let members = [member];
-        let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Exit, self.hooks())?;
+        let mut hosted = ControllerSet::start(&operator.connection, &members, &events, IfRunning::Exit, self.hooks())?;
         let _serving = serve(listener, operator, spec, &members)?;
         tokio::select! {
             () = interrupt::received() => {
@@ -328,7 +338,7 @@ impl Apply {
         let exit = self.create_or_commit(compiled, revision, listener, &mut connected, console)?;
         if let (Format::Human, Some(operator)) = (self.format, connected) {
             plan::write_outputs(&block_on(async { Ok(operator.outputs(&compiled.graph).await) })?, console)?;
-            if let Some(login) = operator.backend.found_login() {
+            if let Some(login) = operator.connection.found_login() {
                 block_on(async {
                     login.add_to_known_hosts().await;
                     Ok(())
@@ -353,10 +363,10 @@ impl Apply {
         let begun = Instant::now();
         let graph = &compiled.graph;
         let evicted = self.evict.as_deref().map(Address::from);
-        evicted.iter().try_for_each(|address| kit_runtime::check_eviction(&revision.spec, address))?;
+        evicted.iter().try_for_each(|address| kit_operator::check_eviction(&PROVIDERS, &revision.spec, address))?;
         block_on(async {
             if let Some(operator) = self.cluster_args.find_operator(graph)?
-                && operator.backend.is_provider_api_only()
+                && operator.connection.route() == Route::ProviderOnly
                 && operator.is_formed().await?
                 && !operator.is_destroyed(&revision.spec).await
             {
@@ -401,11 +411,12 @@ impl Apply {
             let shown = Arc::new(ProgressLine::new());
             let events = events(self.format);
             let mut members = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
-            members.retain(|member| operator.backend.hosts(member));
-            let mut hosted = ControllerSet::start(&operator.backend, &members, &events, IfRunning::Wait, self.hooks())?;
+            members.retain(|member| operator.connection.can_run_controller(member));
+            let mut hosted =
+                ControllerSet::start(&operator.connection, &members, &events, IfRunning::Wait, self.hooks())?;
             let _serving = serve(listener, &operator, &revision.spec, &members)?;
             let mut restarts = planned.restarts;
-            if operator.backend.is_provider_api_only() {
+            if operator.connection.route() == Route::ProviderOnly {
                 let start = self.start_in_cloud(&operator, revision, restarts, &shown);
                 let manager = tokio::select! {
                     manager = start => manager.map_err(Failure::from),
@@ -446,7 +457,7 @@ impl Apply {
                             shown.step(&format!("committed revision {new} (was {base})"));
                         }
                         // Another revision was committed first: a watch follows that one.
-                        Err(error) if self.watch && error.code == kit_runtime::codes::BASE_MOVED => {
+                        Err(error) if self.watch && error.code == kit_system::codes::BASE_MOVED => {
                             shown.step(&error.in_one_line());
                         }
                         Err(error) => return Err(error),
@@ -495,7 +506,7 @@ impl Apply {
             };
             if self.no_follow {
                 hosted.stop().await;
-                let cluster = operator.backend.cluster();
+                let cluster = operator.connection.cluster();
                 let message = format!("cluster {cluster} is running, and its controllers create the other machines");
                 self.print_result(&message, begun, console)?;
                 self.warn_without_controller(&operator, &revision.spec, console).await?;
@@ -514,7 +525,7 @@ impl Apply {
                 return ended.map(|()| Exit::Fine);
             }
             hosted.stop().await;
-            if self.watch && self.listen.is_wanted() && operator.backend.has_remote_controllers() {
+            if self.watch && self.listen.is_wanted() && operator.connection.route() != Route::Simulated {
                 // The controllers run on the managers. This process only serves the status page.
                 tokio::select! {
                     () = interrupt::received() => {}
@@ -541,7 +552,7 @@ impl Apply {
         loop {
             let error = match operator.follow(&spec, self.time_limit(&spec), shown).await {
                 Ok(_) => return Ok(spec),
-                Err(error) if error.code == kit_runtime::codes::DESTROYED => return Err(error),
+                Err(error) if error.code == kit_system::codes::DESTROYED => return Err(error),
                 Err(error) => error,
             };
             shown.step(&format!("{}; --watch continues", error.in_one_line()));
@@ -591,7 +602,7 @@ impl Apply {
         begun: Instant,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let cluster = operator.backend.cluster();
+        let cluster = operator.connection.cluster();
         let follows = async {
             if self.no_follow {
                 operator.check_managers_have_revision(revision).await?;
@@ -677,7 +688,7 @@ impl Apply {
         spec: &Spec,
         console: &mut Console,
     ) -> Result<(), Failure> {
-        if operator.backend.has_remote_controllers() {
+        if operator.connection.route() != Route::Simulated {
             return Ok(());
         }
         let report = operator.report(Some(spec)).await?;
@@ -710,7 +721,7 @@ impl Apply {
 
 /// Waits until `kitc upgrade` has replaced this program.
 async fn replaced() {
-    while !kit_runtime::is_replaced() {
+    while !kit_system::own_program::is_replaced() {
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
@@ -736,7 +747,7 @@ async fn host_while<T>(
 
 async fn host_committed(hosted: &mut ControllerSet, operator: &Operator) -> Result<(), OperatorError> {
     let mut members = operator.committed_managers().await;
-    members.retain(|member| operator.backend.hosts(member));
+    members.retain(|member| operator.connection.can_run_controller(member));
     hosted.host(&members)
 }
 
@@ -775,22 +786,19 @@ fn or_none(listener: Result<Option<Listener>, Failure>) -> Option<Listener> {
 }
 
 fn nothing_to_watch() -> Failure {
-    Failure::new(
-        Code(kit_runtime::codes::RUNS_ELSEWHERE),
-        "other processes already run the controllers of all managers",
-    )
+    Failure::new(Code(kit_system::codes::RUNS_ELSEWHERE), "other processes already run the controllers of all managers")
 }
 
 fn runs_on_its_manager(member: &Address) -> Failure {
     Failure::new(
-        Code(kit_runtime::codes::NO_SUCH_MEMBER),
+        Code(kit_system::codes::NO_SUCH_MEMBER),
         format!("the controller of {member} runs on its own machine, not on this one"),
     )
 }
 
 fn runs_in_another_process(member: &Address) -> Failure {
     Failure::new(
-        Code(kit_runtime::codes::RUNS_ELSEWHERE),
+        Code(kit_system::codes::RUNS_ELSEWHERE),
         format!("another process already runs the controller of {member}"),
     )
     .with_help("to run it here, stop the other process first")

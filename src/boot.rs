@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
-use kit_runtime::{
-    BOOT_DOCUMENT, BootPaths, ENGINE_STATE, EventLog, EventRecord, EventSink, SERVICES_SOCKET, Supervision,
-    boot_document_at,
-};
+use kit_agent::{BootPaths, SERVICES_SOCKET, Supervision};
+use kit_system::event_log::{EventLog, EventRecord, EventSink};
+use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
 
 use crate::cluster::block_on;
 use crate::console::Console;
@@ -16,6 +15,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::formats::Format;
 use crate::log::LogOptions;
+use crate::providers::PROVIDERS;
 use crate::{apply, interrupt, remote};
 
 /// Configuration file of the Docker Engine.
@@ -96,23 +96,24 @@ impl Boot {
             return supervise(engine, boot.map(str::to_owned).to_vec(), &self.document, events);
         }
         if self.service {
-            block_on(async { Ok(kit_runtime::run_service(&paths, Arc::new(events), interrupt::received()).await?) })?;
+            block_on(async { Ok(kit_agent::run_service(&paths, Arc::new(events), interrupt::received()).await?) })?;
             return Ok(Exit::Fine);
         }
         if self.rebalance {
-            match block_on(async { Ok(kit_runtime::report_rebalance(&paths).await?) })? {}
+            match block_on(async { Ok(kit_agent::report_rebalance(&paths, &PROVIDERS).await?) })? {}
         }
         if self.last_error {
-            writeln!(console.out(), "{}", serde_json::json!(kit_runtime::last_boot_error(&paths)))?;
+            writeln!(console.out(), "{}", serde_json::json!(kit_agent::last_boot_error(&paths)))?;
             return Ok(Exit::Fine);
         }
         if self.state {
-            let state = block_on(async { Ok(kit_runtime::manager_state(&paths).await?) })?;
+            let state = block_on(async { Ok(kit_agent::manager_state(&paths).await?) })?;
             writeln!(console.out(), "{}", serde_json::json!(state))?;
             return Ok(Exit::Fine);
         }
         block_on(async {
-            let booted = kit_runtime::boot_machine(&paths, self.force_new_cluster, &events, interrupt::received());
+            let booted =
+                kit_agent::boot_machine(&paths, &PROVIDERS, self.force_new_cluster, &events, interrupt::received());
             if booted.await?.is_some() {
                 return Ok(Exit::Fine);
             }
@@ -130,7 +131,7 @@ impl Host {
     /// Answers the requests on standard input.
     pub(crate) fn run(self) -> Result<Exit, Failure> {
         let paths = paths(BOOT_DOCUMENT.into())?;
-        block_on(async { Ok(kit_runtime::serve_host(&paths, std::io::stdin().lock(), std::io::stdout()).await?) })?;
+        block_on(async { Ok(kit_ssh::serve_host(&paths, std::io::stdin().lock(), std::io::stdout()).await?) })?;
         Ok(Exit::Fine)
     }
 }
@@ -161,7 +162,7 @@ fn supervise(engine: Vec<String>, boot: Vec<String>, document: &Path, events: Bo
         events: Arc::new(events),
     };
     block_on(async {
-        kit_runtime::supervise(supervision, interrupt::received()).await?;
+        kit_agent::supervise(supervision, interrupt::received()).await?;
         Ok(Exit::Fine)
     })
 }

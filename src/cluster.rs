@@ -3,18 +3,22 @@
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use clap::Args;
 use kit_graph::{Cluster, ClusterKey, Graph, SecretText, Secrets};
 use kit_lang::Code;
-use kit_runtime::{BOOT_DOCUMENT, ClusterBackend, Operator, OperatorError, Revision, SimulatedBackend, SshTunnel};
+use kit_operator::{Clusters, Connection, Operator, SimulatedCloud};
+use kit_provider::Revision;
+use kit_system::OperatorError;
+use kit_system::machine::BOOT_DOCUMENT;
+use kit_system::ssh::SshTunnel;
 
 use crate::committed::{Committed, RefreshArgs};
 use crate::compile::{FileCluster, Input};
 use crate::console::Console;
 use crate::failure::{CodedFailure, Failure};
 use crate::inputs::InputArgs;
+use crate::providers::PROVIDERS;
 use crate::remote::{ThroughManager, aside};
 use crate::{codes, files};
 
@@ -101,20 +105,20 @@ impl ClusterArgs {
             self.store_key(graph)?;
             return Ok(operator);
         }
-        let operator = self.operator_of(kit_runtime::create_backend(graph, &self.state_dir)?);
+        let operator = self.operator_of(self.clusters().create(graph)?);
         self.store_key(graph)?;
         Ok(operator)
     }
 
-    /// Returns the operator of `backend`, through a manager if it needs one.
-    fn operator_of(&self, backend: Arc<dyn ClusterBackend>) -> Operator {
-        let operator = Operator::new(backend);
+    /// Returns the operator of `connection`, through a manager if it needs one.
+    fn operator_of(&self, connection: Connection) -> Operator {
+        let operator = Operator::new(connection);
         if self.is_provider_only { operator } else { self.manager.find(operator) }
     }
 
     /// Returns the operator that works through a manager of the cluster, whether that is chosen or found.
     fn manager_operator(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
-        Ok(self.at(cluster)?.filter(|operator| operator.backend.only_reachable_member().is_some()))
+        Ok(self.at(cluster)?.filter(|operator| operator.connection.manager().is_some()))
     }
 
     /// Adds the fingerprints of the secrets to the graph, so that a changed secret creates a new revision. A secret that is not given
@@ -146,15 +150,15 @@ impl ClusterArgs {
             return Err(failure.with_help(format!("add --secret {parameter}=@FILE")));
         }
         let stored = match self.manager_operator(&graph.cluster)? {
-            Some(operator) => block_on(async { Ok(operator.backend.swarm_key().await?) })?,
+            Some(operator) => block_on(async { Ok(operator.connection.swarm_key().await?) })?,
             None => self.stored_key(&graph)?,
         };
         let key = match stored {
             Some(key) => key,
             None => {
                 // The Swarm lacks the key of this machine if no manager was reachable when the cluster was created.
-                let own = kit_runtime::key_of(&graph.cluster.name, &self.state_dir)?;
-                let new = own.map_or_else(kit_runtime::new_key, Ok)?;
+                let own = kit_operator::key_of(&graph.cluster.name, &self.state_dir)?;
+                let new = own.map_or_else(kit_operator::new_key, Ok)?;
                 self.new_key.get_or_init(|| new).clone()
             }
         };
@@ -171,10 +175,10 @@ impl ClusterArgs {
 
     /// Returns the cluster key from this machine or, for a real cluster, from its Swarm.
     fn stored_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
-        match kit_runtime::key_of(&graph.cluster.name, &self.state_dir)? {
+        match kit_operator::key_of(&graph.cluster.name, &self.state_dir)? {
             Some(key) => Ok(Some(key)),
-            None => match kit_runtime::backend_of(graph, &self.state_dir)? {
-                Some(backend) => aside(|| block_on(async { Ok(backend.swarm_key().await?) })),
+            None => match self.clusters().of_graph(graph)? {
+                Some(connection) => aside(|| block_on(async { Ok(connection.swarm_key().await?) })),
                 None => Ok(None),
             },
         }
@@ -182,12 +186,11 @@ impl ClusterArgs {
 
     /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the same fingerprint on managers.
     pub(crate) async fn share_key(&self, operator: &Operator) -> Result<(), OperatorError> {
-        match kit_runtime::key_of(operator.backend.cluster(), &self.state_dir)? {
+        match kit_operator::key_of(operator.connection.cluster(), &self.state_dir)? {
             Some(key)
-                if operator.backend.only_reachable_member().is_none()
-                    || operator.backend.swarm_key().await?.is_none() =>
+                if operator.connection.manager().is_none() || operator.connection.swarm_key().await?.is_none() =>
             {
-                operator.backend.store_swarm_key(&key).await
+                operator.connection.store_swarm_key(&key).await
             }
             _ => Ok(()),
         }
@@ -197,8 +200,8 @@ impl ClusterArgs {
     pub(crate) fn store_key(&self, graph: &Graph) -> Result<(), Failure> {
         let Some(key) = self.new_key.get() else { return Ok(()) };
         match self.manager_operator(&graph.cluster)? {
-            Some(operator) => aside(|| block_on(async { Ok(operator.backend.store_swarm_key(key).await?) })),
-            None => Ok(kit_runtime::store_key(&graph.cluster.name, &self.state_dir, key)?),
+            Some(operator) => aside(|| block_on(async { Ok(operator.connection.store_swarm_key(key).await?) })),
+            None => Ok(kit_operator::store_key(&graph.cluster.name, &self.state_dir, key)?),
         }
     }
 
@@ -208,14 +211,14 @@ impl ClusterArgs {
         if let Some(operator) = self.through_manager(&graph.cluster)? {
             return Ok(Some(operator));
         }
-        Ok(kit_runtime::backend_of(graph, &self.state_dir)?.map(|backend| self.operator_of(backend)))
+        Ok(self.clusters().of_graph(graph)?.map(|connection| self.operator_of(connection)))
     }
 
     fn at(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
         if let Some(operator) = self.through_manager(cluster)? {
             return Ok(Some(operator));
         }
-        Ok(kit_runtime::backend_of_provider(cluster, &self.state_dir)?.map(|backend| self.operator_of(backend)))
+        Ok(self.clusters().of_cluster(cluster)?.map(|connection| self.operator_of(connection)))
     }
 
     /// Returns the operator for the cluster of `graph`. Fails if the cluster does not exist yet.
@@ -232,14 +235,13 @@ impl ClusterArgs {
             let exists = |it: &Operator| {
                 aside(|| block_on(async { Ok(it.cluster_claim().await?) })).is_ok_and(|it| it.is_some())
             };
-            let is_known =
-                |graph| !kit_runtime::has_other_hosts(graph, &self.state_dir) && known.as_ref().is_some_and(exists);
+            let is_known = |graph| !self.clusters().has_other_hosts(graph) && known.as_ref().is_some_and(exists);
             return match &file.graph {
                 Some(graph) if graph.cluster.name == *name && !is_known(graph) => self.find_operator(graph),
                 _ => Ok(known),
             };
         }
-        Ok(self.named(Some(name))?.ok().filter(|operator| operator.backend.cluster() == name))
+        Ok(self.named(Some(name))?.ok().filter(|operator| operator.connection.cluster() == name))
     }
 
     /// Returns the committed revision of the cluster in a file. None if nothing was committed, or the revision cannot be read now. A
@@ -259,7 +261,7 @@ impl ClusterArgs {
             )),
             (Some(name), _) => Ok(name.clone()),
             (None, Some(name)) => Ok(name),
-            (None, None) => Ok(self.operator()?.backend.cluster().to_owned()),
+            (None, None) => Ok(self.operator()?.connection.cluster().to_owned()),
         }
     }
 
@@ -273,9 +275,9 @@ impl ClusterArgs {
         self.via.as_deref()
     }
 
-    /// Returns the directory for the state of clusters.
-    pub(crate) fn clusters(&self) -> &Path {
-        &self.state_dir
+    /// Returns the clusters of this machine.
+    pub(crate) fn clusters(&self) -> Clusters<'_> {
+        Clusters { directory: &self.state_dir, providers: &PROVIDERS }
     }
 
     fn same(&self, of_file: &str) -> Result<(), Failure> {
@@ -300,17 +302,17 @@ impl ClusterArgs {
         {
             return Ok(Ok(operator));
         }
-        match kit_runtime::find_backend(name, &self.state_dir) {
-            Ok(backend) => Ok(Ok(self.operator_of(backend))),
-            Err(error) if error.code == kit_runtime::codes::NO_CLUSTER => Ok(self.manager()?.ok_or(error)),
+        match self.clusters().find(name) {
+            Ok(connection) => Ok(Ok(self.operator_of(connection))),
+            Err(error) if error.code == kit_system::codes::NO_CLUSTER => Ok(self.manager()?.ok_or(error)),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Fails if this machine cannot run clusters on `provider`.
     pub(crate) fn check_provider(&self, provider: &str) -> Result<(), Failure> {
-        match kit_runtime::check_provider(provider) {
-            Ok(()) if kit_runtime::is_simulated(provider) => self.check_no_via(),
+        match self.clusters().check_provider(provider) {
+            Ok(()) if kit_operator::is_simulated(provider) => self.check_no_via(),
             // Connect now: the committed revision is read through the manager.
             Ok(()) => self.manager().map(|_| ()),
             Err(_) if self.manager()?.is_some() => Ok(()),
@@ -332,14 +334,15 @@ impl ClusterArgs {
 
     fn through_manager(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
         let provider = &cluster.provider.kind;
-        if kit_runtime::is_simulated(provider) {
+        if kit_operator::is_simulated(provider) {
             return self.check_no_via().map(|()| None);
         }
         let Some(operator) = self.manager()? else { return Ok(None) };
-        let (there, name) = (operator.backend.cluster(), &cluster.name);
+        let (there, name) = (operator.connection.cluster(), &cluster.name);
         // This machine may run the machines of one cluster and be a manager of another one.
-        let by_chance =
-            self.via.is_none() && kit_runtime::check_provider(provider).is_ok() && !Path::new(BOOT_DOCUMENT).exists();
+        let by_chance = self.via.is_none()
+            && self.clusters().check_provider(provider).is_ok()
+            && !Path::new(BOOT_DOCUMENT).exists();
         if there != name && by_chance {
             return Ok(None);
         }
@@ -355,14 +358,14 @@ impl ClusterArgs {
     /// Remembers the file that `cluster` was changed with, for suggested commands. Nothing else depends on it, so errors are ignored.
     pub(crate) fn remember_file(&self, cluster: &str, file: &Path) {
         if let Ok(file) = file.canonicalize() {
-            let path = kit_runtime::directory_of(cluster, &self.state_dir).join(CLUSTER_FILE);
+            let path = self.clusters().directory_of(cluster).join(CLUSTER_FILE);
             let _ = files::write_atomically(&path, file.as_os_str().as_encoded_bytes());
         }
     }
 
     /// Returns the file that `cluster` was changed with last from this machine, if it still exists.
     pub(crate) fn remembered_file(&self, cluster: &str) -> Option<PathBuf> {
-        let path = kit_runtime::directory_of(cluster, &self.state_dir).join(CLUSTER_FILE);
+        let path = self.clusters().directory_of(cluster).join(CLUSTER_FILE);
         let file = PathBuf::from(std::fs::read_to_string(path).ok()?);
         let here = std::env::current_dir().ok()?;
         file.exists().then(|| file.strip_prefix(here).map(Path::to_path_buf).unwrap_or(file))
@@ -391,10 +394,7 @@ impl ClusterArgs {
         if self.state_dir != default_state_directory() {
             command.push_str(&format!(" --state-dir {}", quoted(&self.state_dir)));
         }
-        let several = || {
-            kit_runtime::find_backend(None, &self.state_dir)
-                .is_err_and(|why| why.code == kit_runtime::codes::MANY_CLUSTERS)
-        };
+        let several = || self.clusters().find(None).is_err_and(|why| why.code == kit_system::codes::MANY_CLUSTERS);
         if !has_name && (self.cluster.is_some() || self.via.is_none() && several()) {
             command.push_str(&format!(" --cluster {cluster}"));
         }
@@ -402,18 +402,18 @@ impl ClusterArgs {
     }
 
     /// Returns the selected simulated cluster, or the only one.
-    pub(crate) fn simulated(&self) -> Result<SimulatedBackend, Failure> {
-        Ok(kit_runtime::find_simulated(self.cluster.as_deref(), &self.state_dir)?)
+    pub(crate) fn simulated(&self) -> Result<SimulatedCloud, Failure> {
+        Ok(self.clusters().find_simulated(self.cluster.as_deref())?)
     }
 
     /// Fails if the simulated cloud already exists and has another pace.
     pub(crate) fn check_pace(&self, graph: &Graph, pace: u32) -> Result<(), Failure> {
-        Ok(kit_runtime::check_pace(graph, &self.state_dir, pace)?)
+        Ok(kit_operator::check_pace(graph, &self.state_dir, pace)?)
     }
 
     /// Sets the pace of a simulated cloud that does not exist yet.
     pub(crate) fn set_pace(&self, graph: &Graph, pace: u32) -> Result<(), Failure> {
-        Ok(kit_runtime::set_pace(graph, &self.state_dir, pace)?)
+        Ok(kit_operator::set_pace(graph, &self.state_dir, pace)?)
     }
 }
 
@@ -439,13 +439,13 @@ impl AnyCluster {
             Some(name) if cluster.provider.is_none() => {
                 let why =
                     format!("cannot read the provider's settings of cluster {name}: a data source does not answer");
-                Failure::new(Code(kit_runtime::codes::NO_CLUSTER), why).with_help("`kitc plan FILE` shows the reason")
+                Failure::new(Code(kit_system::codes::NO_CLUSTER), why).with_help("`kitc plan FILE` shows the reason")
             }
             Some(name) => never_applied(name),
             None => {
                 let file = self.file.as_deref().map(files::display_path).unwrap_or_default();
                 let why = format!("the cluster name in `{file}` cannot be determined");
-                Failure::new(Code(kit_runtime::codes::NO_CLUSTER), why).with_help(
+                Failure::new(Code(kit_system::codes::NO_CLUSTER), why).with_help(
                     "add --cluster NAME, or give the parameters that the name depends on; `kitc check FILE` shows errors",
                 )
             }
@@ -482,8 +482,8 @@ impl AnyCluster {
             return Ok(DesiredRevision { revision: Revision::of(&graph)?, graph, is_committed: true });
         }
         let Some(file) = self.input() else {
-            let why = format!("this machine does not know the committed revision of {}", operator.backend.cluster());
-            return Err(Failure::new(Code(kit_runtime::codes::NO_CLUSTER), why)
+            let why = format!("this machine does not know the committed revision of {}", operator.connection.cluster());
+            return Err(Failure::new(Code(kit_system::codes::NO_CLUSTER), why)
                 .with_help("add the cluster's file to the command"));
         };
         let graph = file.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
@@ -505,7 +505,7 @@ pub(crate) struct DesiredRevision {
 }
 
 fn never_applied(name: &str) -> Failure {
-    Failure::new(Code(kit_runtime::codes::NO_CLUSTER), format!("cluster {name} does not exist on this machine"))
+    Failure::new(Code(kit_system::codes::NO_CLUSTER), format!("cluster {name} does not exist on this machine"))
         .with_help("`kitc apply FILE` creates it; --state-dir DIR selects another state directory")
 }
 
@@ -534,7 +534,7 @@ impl From<OperatorError> for Failure {
 /// Runs `work` on this thread until it ends.
 pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-        Failure::new(Code(kit_runtime::codes::STATE_UNREADABLE), format!("cannot start the event loop: {error}"))
+        Failure::new(Code(kit_system::codes::STATE_UNREADABLE), format!("cannot start the event loop: {error}"))
     })?;
     let done = runtime.block_on(work);
     // Do not wait for calls that hang.

@@ -72,7 +72,7 @@ pub(crate) fn all() -> impl Iterator<Item = Page> {
     let language = [CODES, kit_lang::CODES, kit_loader::CODES, kit_compiler::CODES].into_iter().flatten();
     let language = language.map(|info| Page { code: info.code.as_str(), title: info.title, page: info.page });
     let reasons = kit_model::REASONS.iter().map(|info| Page { code: info.code, title: info.title, page: info.page });
-    let runtime = kit_runtime::CODES.iter();
+    let runtime = kit_system::codes::CODES.iter();
     let runtime = runtime.map(|info| Page { code: info.code, title: info.title, page: info.page });
     let mut all: Vec<Page> = language.chain(reasons).chain(runtime).collect();
     // The numbers of the crates are interleaved.

@@ -5,7 +5,8 @@ use std::io::Write as _;
 use clap::Args;
 use kit_lang::Code;
 use kit_model::{RevisionId, Spec};
-use kit_runtime::{Operator, Revision};
+use kit_operator::Operator;
+use kit_provider::Revision;
 
 use crate::cluster::{ClusterArgs, block_on};
 use crate::committed::RefreshArgs;
@@ -94,7 +95,7 @@ impl Commit {
             return Ok(());
         }
         Err(Failure::new(
-            Code(kit_runtime::codes::BASE_MOVED),
+            Code(kit_system::codes::BASE_MOVED),
             format!("--base expects revision {wanted}, but revision {} is committed", base.short()),
         )
         .with_help("`kitc history` lists the changes since then; run `kitc plan FILE` again before you commit"))

@@ -7,7 +7,8 @@ use kit_compiler::{InputSource, ParameterValue};
 use kit_graph::{Graph, Properties, Value};
 use kit_lang::Code;
 use kit_model::RevisionId;
-use kit_runtime::{DryRun, Revision};
+use kit_operator::DryRun;
+use kit_provider::Revision;
 use serde::Serialize;
 
 use crate::codes;
@@ -38,7 +39,7 @@ impl Committed {
     /// Decodes a stored revision.
     pub(crate) fn read(revision: &Revision) -> Result<Committed, Failure> {
         let graph = Graph::from_bytes(&revision.bytes)
-            .map_err(|error| Failure::new(Code(kit_runtime::codes::STATE_UNREADABLE), error.to_string()))?;
+            .map_err(|error| Failure::new(Code(kit_system::codes::STATE_UNREADABLE), error.to_string()))?;
         Ok(Committed { revision: revision.spec.revision.clone(), graph })
     }
 
@@ -131,7 +132,7 @@ impl CompiledForCluster {
             Some(_) => format!("revision {} was committed in the meantime", base.short()),
             None => format!("revision {} is committed, but was not available when this command began", base.short()),
         };
-        Err(Failure::new(Code(kit_runtime::codes::BASE_MOVED), why).with_help("run the same command again"))
+        Err(Failure::new(Code(kit_system::codes::BASE_MOVED), why).with_help("run the same command again"))
     }
 
     /// Fails if `--unset` names a parameter that neither the file nor the committed revision has.

@@ -207,7 +207,7 @@ impl Input {
             cluster_args.check_provider(&provider)?;
         }
         let Some((root, mut inputs)) = self.read(findings) else { return Ok(None) };
-        let mut resolver = DataSourceResolver::new(&self.file, cluster_args.clusters());
+        let mut resolver = DataSourceResolver::new(&self.file, cluster_args.clusters().directory);
         let committed = cluster_args.committed(&identify(root, &inputs, &mut findings.sources, &mut resolver))?;
         let mut kept = BTreeMap::new();
         if let Some(committed) = &committed {
@@ -250,7 +250,7 @@ impl Input {
             root,
             &inputs,
             &mut findings.sources,
-            &mut DataSourceResolver::new(&self.file, cluster_args.clusters()),
+            &mut DataSourceResolver::new(&self.file, cluster_args.clusters().directory),
         ))
     }
 
@@ -380,7 +380,8 @@ fn identify(root: SourceId, inputs: &Inputs, sources: &mut Sources, resolver: &m
         inputs.answer(answers);
         identity = kit_compiler::identify(sources, root, &inputs);
     }
-    let has_hosts = identity.provider.as_ref().is_some_and(|provider| kit_runtime::has_hosts(&provider.kind));
+    let has_hosts =
+        identity.provider.as_ref().is_some_and(|provider| crate::providers::PROVIDERS.has_hosts(&provider.kind));
     let graph = has_hosts.then(|| graph_quietly(root, inputs, sources, resolver)).flatten();
     FileCluster { name: identity.name, provider: identity.provider, graph }
 }

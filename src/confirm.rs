@@ -55,5 +55,5 @@ pub(crate) fn confirm_by_name(
 }
 
 fn refused(why: &str) -> Failure {
-    Failure::new(Code(kit_runtime::codes::NOT_CONFIRMED), why)
+    Failure::new(Code(kit_system::codes::NOT_CONFIRMED), why)
 }

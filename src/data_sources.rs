@@ -8,13 +8,14 @@ use kit_compiler::{Answer, Lookup, ParamValue};
 use kit_graph::Value;
 use kit_lang::Diagnostic;
 use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
-use kit_runtime::VarsSource;
+use kit_operator::VarsSource;
 use kit_sim::SimSource;
 
 use crate::codes;
 use crate::metadata::sources::{
     DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, query,
 };
+use crate::providers::PROVIDERS;
 use crate::timestamp::now_rfc3339;
 
 /// Answers of data sources by their keys, or an error for each one without an answer.
@@ -59,18 +60,18 @@ impl DataSourceResolver {
     /// Creates the sources for the file at `file`. `clusters` is the directory for the state of clusters.
     pub(crate) fn new(file: &Path, clusters: &Path) -> DataSourceResolver {
         let directory = file.parent().unwrap_or(Path::new(""));
+        let mut sources: Vec<Arc<dyn MetadataSource>> = vec![
+            Arc::new(SimSource),
+            Arc::new(EnvSource),
+            Arc::new(FileSource::new(directory)),
+            Arc::new(HttpSource::default()),
+            Arc::new(TerraformSource { directory: directory.to_owned() }),
+            Arc::new(VarsSource::new(clusters)),
+            Arc::new(DockerSource { default_socket: kit_swarm::engine_socket().map_err(|why| why.to_string()) }),
+        ];
+        sources.extend(PROVIDERS.providers.iter().filter_map(|provider| Some(provider.data_source?())));
         DataSourceResolver {
-            sources: vec![
-                #[cfg(feature = "aws")]
-                Arc::new(kit_aws::AwsSource),
-                Arc::new(SimSource),
-                Arc::new(EnvSource),
-                Arc::new(FileSource::new(directory)),
-                Arc::new(HttpSource::default()),
-                Arc::new(TerraformSource { directory: directory.to_owned() }),
-                Arc::new(VarsSource::new(clusters)),
-                Arc::new(DockerSource { default_socket: kit_runtime::engine_socket().map_err(|why| why.to_string()) }),
-            ],
+            sources,
             unknown: Unknown::Refused,
             fixed: (String::new(), BTreeMap::new()),
             origins: BTreeMap::new(),

@@ -6,7 +6,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_lang::Code;
 use kit_model::{SnapshotId, VolumeId};
-use kit_runtime::{DestroyPlan, Operator};
+use kit_operator::{DestroyPlan, Operator};
 
 use crate::cluster::{AnyCluster, block_on};
 use crate::console::Console;
@@ -41,10 +41,10 @@ impl Destroy {
     /// Shows the plan, prompts and destroys the cluster.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console)?;
-        let name = operator.backend.cluster();
+        let name = operator.connection.cluster();
         if let Some(other) = self.yes.as_ref().filter(|yes| *yes != name) {
             return Err(Failure::new(
-                Code(kit_runtime::codes::NOT_NAMED),
+                Code(kit_system::codes::NOT_NAMED),
                 format!("the cluster is {name}, but --yes names {}", printable(other)),
             ));
         }

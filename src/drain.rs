@@ -52,7 +52,7 @@ impl Drain {
         } else {
             let quoted = shlex::try_quote(&self.address).unwrap_or_default();
             let undo =
-                self.cluster_args.complete(&format!("kitc drain {quoted} --undo"), operator.backend.cluster(), None);
+                self.cluster_args.complete(&format!("kitc drain {quoted} --undo"), operator.connection.cluster(), None);
             writeln!(console.out(), "{address} is drained; it accepts tasks again after `{undo}`")?;
         }
         Ok(Exit::Fine)

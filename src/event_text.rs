@@ -1,7 +1,7 @@
 //! Events as text.
 
 use kit_model::Level;
-use kit_runtime::EventRecord;
+use kit_system::event_log::EventRecord;
 
 use crate::printable::printable_line;
 use crate::timestamp::date_and_time;
@@ -57,7 +57,7 @@ pub(crate) fn line(event: &EventRecord, color: bool) -> String {
 
 #[cfg(test)]
 mod tests {
-    use kit_runtime::EventRecord;
+    use kit_system::event_log::EventRecord;
 
     use super::line;
 

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 use kit_lang::Code;
-use kit_runtime::{CopiedFiles, EVENTS, EventReader, EventRecord, FORMER_EVENTS};
+use kit_operator::{CopiedFiles, Route};
+use kit_system::event_log::{EVENTS, EventReader, EventRecord, FORMER_EVENTS};
 
 use crate::cluster::{AnyCluster, block_on};
 use crate::console::Console;
@@ -46,22 +47,19 @@ impl Events {
     /// Prints the events.
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster.operator(console)?;
-        let backend = &operator.backend;
-        let elsewhere = backend.has_remote_files();
-        if !elsewhere
-            && backend.has_remote_controllers()
-            && !backend.only_reachable_member().is_some_and(|manager| backend.hosts(manager))
-        {
+        let connection = &operator.connection;
+        let elsewhere = connection.route().reaches_other_machines();
+        if connection.route() == Route::ProviderOnly {
             let why = "each manager keeps its own events, and this machine cannot reach the managers";
-            return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why.to_owned())
+            return Err(Failure::new(Code(kit_system::codes::NOT_REACHABLE), why.to_owned())
                 .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
         }
         let brought = if elsewhere { Some(CopiedFiles::create().map_err(unreadable_events)?) } else { None };
         let mut reader = match &brought {
             Some(brought) => EventReader::of(brought.members()),
-            None => EventReader::new(&*operator.backend),
+            None => EventReader::new(connection.directory()),
         };
-        let mut others = EventReader::of_other_managers(&**backend);
+        let mut others = EventReader::of_other_managers(connection.directory());
         let mut new_events = || -> Result<Vec<EventRecord>, Failure> {
             if let Some(brought) = &brought {
                 let outcome = block_on(async {
@@ -78,7 +76,7 @@ impl Events {
                 if let Err(why) = outcome
                     && brought.is_empty()
                 {
-                    return Err(Failure::new(Code(kit_runtime::codes::NOT_REACHABLE), why));
+                    return Err(Failure::new(Code(kit_system::codes::NOT_REACHABLE), why));
                 }
             }
             let mut events = reader.new_events()?;
@@ -125,7 +123,7 @@ impl Events {
 
 fn unreadable_events(error: std::io::Error) -> Failure {
     Failure::new(
-        Code(kit_runtime::codes::STATE_UNREADABLE),
+        Code(kit_system::codes::STATE_UNREADABLE),
         format!("cannot create a directory for the events: {error}"),
     )
 }

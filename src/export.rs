@@ -56,7 +56,7 @@ impl Export {
 }
 
 fn cannot(why: impl Into<String>) -> Failure {
-    Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why)
+    Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why)
 }
 
 #[cfg(feature = "aws")]
@@ -78,16 +78,17 @@ fn template(asked: &CloudFormation, console: &mut Console) -> Result<serde_json:
         return Err(cannot("--image-parameter needs several managers, and an image that only groups' machines use"));
     }
     parameters.extend(image);
-    let spec = kit_runtime::Revision::of(graph)?.spec;
+    let spec = kit_provider::Revision::of(graph)?.spec;
     // A second stack from the same template fails, because its IAM role has the same name.
-    let uid = kit_runtime::random_uid().map_err(|error| cannot(format!("cannot create a random ID: {error}")))?;
+    let uid =
+        kit_system::random::random_uid().map_err(|error| cannot(format!("cannot create a random ID: {error}")))?;
     let address = spec.seed().map(|seed| seed.address.clone());
     let seed = address.and_then(|address| {
         let token = Token::of_generation(&uid, &address, Generation(0));
         kit_planner::machine_request(&uid, &spec, &address, Generation(0), token)
     });
     let seed = seed.ok_or_else(|| cannot("the cluster has no managers: set `leader` in `cluster { … }`"))?;
-    let release = kit_runtime::release();
+    let release = kit_aws::release();
     let has_program =
         |seed: &kit_model::MemberSpec| seed.machine.properties.get("kitc").is_some_and(|it| it.as_map().is_some());
     if release.is_none() && !spec.seed().is_some_and(has_program) {
@@ -109,5 +110,5 @@ fn template(asked: &CloudFormation, console: &mut Console) -> Result<serde_json:
 
 #[cfg(not(feature = "aws"))]
 fn template(_asked: &CloudFormation, _console: &mut Console) -> Result<serde_json::Value, Failure> {
-    Err(cannot(kit_runtime::BUILT_WITHOUT_EC2))
+    Err(cannot(crate::providers::BUILT_WITHOUT_EC2))
 }

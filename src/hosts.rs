@@ -5,7 +5,9 @@ use std::sync::Arc;
 
 use kit_lang::Code;
 use kit_model::{Address, Inventory, Machine, MachineId, MachineState, Spec};
-use kit_runtime::{Operator, OperatorError, SshLogin};
+use kit_operator::{Operator, Route};
+use kit_system::OperatorError;
+use kit_system::ssh::SshLogin;
 
 use crate::cluster::{ClusterArgs, block_on};
 use crate::failure::Failure;
@@ -48,7 +50,7 @@ impl Hosts {
         let view = block_on(async { Ok(operator.view(None).await?) })?;
         let spec = view.committed().or(view.cached.as_ref().map(|(_, spec)| spec)).cloned();
         let spec = spec.ok_or_else(|| view.via.err().unwrap_or_else(|| operator.not_formed()));
-        let silent = |why| Failure::new(Code(kit_runtime::codes::PROVIDER_SILENT), why);
+        let silent = |why| Failure::new(Code(kit_system::codes::PROVIDER_SILENT), why);
         let inventory = view.inventory.map_err(silent)?;
         let engine = match &spec {
             Ok(spec) if spec.provider.kind == "docker.Provider" => {
@@ -57,10 +59,12 @@ impl Hosts {
                     None => format!("unix://{}", engine_of_this_machine()?.socket().display()),
                 })
             }
-            Err(_) if inventory.machines.iter().any(|it| operator.backend.login(&it.ownership.address).is_some()) => {
+            Err(_)
+                if inventory.machines.iter().any(|it| operator.connection.login(&it.ownership.address).is_some()) =>
+            {
                 None
             }
-            Err(why) if !operator.backend.is_provider_api_only() => return Err(why.clone().into()),
+            Err(why) if operator.connection.route() != Route::ProviderOnly => return Err(why.clone().into()),
             _ => None,
         };
         let mut running = Vec::new();
@@ -77,12 +81,13 @@ impl Hosts {
                     Access::Ssh(login.with_user(user).map_err(OperatorError::from)?)
                 }
                 None => {
-                    let is_via = operator.backend.only_reachable_member() == Some(&address);
-                    let hosts = spec.as_ref().ok().filter(|spec| kit_runtime::has_hosts(&spec.provider.kind));
+                    let is_via = operator.connection.manager() == Some(&address);
+                    let hosts =
+                        spec.as_ref().ok().filter(|spec| crate::providers::PROVIDERS.has_hosts(&spec.provider.kind));
                     let member = hosts.and_then(|spec| spec.members.get(&address));
                     let of_revision = member.map(|member| SshLogin::of_host(member, ip)).transpose();
                     let of_revision = of_revision.map_err(OperatorError::from)?;
-                    Access::Ssh(match of_revision.or_else(|| operator.backend.login(&address)) {
+                    Access::Ssh(match of_revision.or_else(|| operator.connection.login(&address)) {
                         Some(login) => login.with_user(user).map_err(OperatorError::from)?,
                         None => SshLogin::new(cluster_args.via(), is_via, ip, user)?,
                     })
@@ -104,7 +109,7 @@ fn found_login(
     machine: &Machine,
     is_for_others: bool,
 ) -> Result<Option<SshLogin>, Failure> {
-    if !operator.backend.is_provider_api_only() && operator.backend.found_login().is_none() {
+    if operator.connection.route() != Route::ProviderOnly && operator.connection.found_login().is_none() {
         return Ok(None);
     }
     block_on(async {

@@ -60,12 +60,12 @@ impl Iam {
         use std::io::Write as _;
 
         let graph = self.input.graph(console)?;
-        let refused = |why: String| Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why);
+        let refused = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
         let kind = &graph.cluster.provider.kind;
         if kind != kit_aws::PROVIDER {
             return Err(refused(format!("cluster {} runs on {kind}, which has no IAM", graph.cluster.name)));
         }
-        let spec = kit_runtime::Revision::of(&graph)?.spec;
+        let spec = kit_provider::Revision::of(&graph)?.spec;
         if self.apply {
             let line = apply(&spec)?;
             writeln!(console.out(), "{line}")?;
@@ -89,8 +89,8 @@ impl Iam {
     #[cfg(not(feature = "aws"))]
     pub(crate) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
         let Self { input: _, resources: _, of: _, apply: _ } = self;
-        let why = kit_runtime::BUILT_WITHOUT_EC2;
-        Err(Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why))
+        let why = crate::providers::BUILT_WITHOUT_EC2;
+        Err(Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why))
     }
 }
 
@@ -99,9 +99,9 @@ impl Iam {
 fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
     use kit_model::Provider as _;
 
-    let refused = |why: String| Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why);
+    let refused = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
     let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider).map_err(refused)?;
-    let uid = kit_runtime::random_uid().map_err(|error| refused(error.to_string()))?;
+    let uid = kit_system::random::random_uid().map_err(|error| refused(error.to_string()))?;
     crate::cluster::block_on(async {
         let made = async {
             if provider.cluster_claim(&spec.cluster).await?.is_none() {

@@ -20,6 +20,6 @@ pub(crate) async fn received() {
 
 /// Returns the error of an interrupted command.
 pub(crate) fn failure() -> Failure {
-    Failure::new(Code(kit_runtime::codes::NOT_CONVERGED), "interrupted; operations that have started are recorded")
+    Failure::new(Code(kit_system::codes::NOT_CONVERGED), "interrupted; operations that have started are recorded")
         .with_help("run the same command again to continue")
 }

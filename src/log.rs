@@ -11,7 +11,7 @@ use std::sync::Mutex;
 
 use clap::{Args, ValueEnum};
 use kit_model::{Level, TRACE_TARGET};
-use kit_runtime::{EventRecord, EventSink};
+use kit_system::event_log::{EventRecord, EventSink};
 use tracing::field::{Field, Visit};
 use tracing::{Subscriber, debug, error, info, warn};
 use tracing_subscriber::filter::{EnvFilter, FilterExt as _, LevelFilter, filter_fn};

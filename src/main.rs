@@ -54,6 +54,7 @@ mod pause;
 mod plan;
 mod printable;
 mod progress;
+mod providers;
 mod rebalance;
 mod recover;
 mod release;

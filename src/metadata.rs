@@ -9,19 +9,18 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use kit_compiler::Snapshot;
-use kit_runtime::VarsStore;
+use kit_operator::VarsStore;
 
 use crate::cluster::{ClusterArgs, block_on, default_state_directory};
-use crate::codes;
 use crate::compile::Input;
 use crate::console::Console;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::files;
 use crate::formats::Format;
 use crate::inputs::InputArgs;
 use crate::printable::printable;
 use crate::timestamp::now_rfc3339;
+use crate::{codes, files};
 
 /// Query data sources, set values for a cluster, or write a snapshot
 #[derive(Debug, Args)]
@@ -214,7 +213,7 @@ fn change(
     console: &mut Console,
 ) -> Result<Exit, Failure> {
     let cluster = cluster_args.name(cluster)?;
-    let store = VarsStore::of(cluster_args.clusters(), &cluster);
+    let store = VarsStore::of(cluster_args.clusters().directory, &cluster);
     let before = store.read()?;
     let now = block_on(async { Ok(store.change(changes).await?) })?;
     let out = console.out();

@@ -5,7 +5,8 @@ use std::io::Write as _;
 use clap::Args;
 use kit_graph::{Properties, Value};
 use kit_lang::Code;
-use kit_runtime::{ChangeKind, ChangedValue, DryRun, PlannedChange, Revision};
+use kit_operator::{ChangeKind, ChangedValue, DryRun, PlannedChange};
+use kit_provider::Revision;
 use serde::Serialize;
 use similar::{ChangeTag, TextDiff};
 
@@ -210,7 +211,7 @@ pub(crate) fn refused(plan: &DryRun) -> Result<(), Failure> {
     match &plan.refused {
         None => Ok(()),
         Some(refused) => {
-            let code = kit_runtime::code_of(&refused.code).unwrap_or(kit_runtime::codes::CHANGE_REFUSED);
+            let code = kit_system::codes::code_of(&refused.code).unwrap_or(kit_system::codes::CHANGE_REFUSED);
             let failure = Failure::new(Code(code), refused.why.clone());
             Err(match &refused.help {
                 Some(help) => failure.with_help(help.clone()),

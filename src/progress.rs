@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
-use kit_runtime::Progress;
+use kit_operator::Progress;
 
 use crate::printable::printable_line;
 

@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
-use kit_runtime::Rebalancing;
+use kit_operator::Rebalancing;
 
 use crate::cluster::{ClusterArgs, block_on};
 use crate::console::Console;

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::Args;
 use kit_lang::Code;
 use kit_model::Address;
-use kit_runtime::{Recovered, Recovery};
+use kit_operator::{Recovered, Recovery, Route};
 
 use crate::cluster::{AnyCluster, block_on};
 use crate::console::Console;
@@ -37,7 +37,7 @@ impl Recover {
     pub(crate) fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
         let tunnel = self.cluster.open_tunnel()?;
         let operator = self.cluster.operator(console).map_err(|failure| match &failure {
-            Failure::Coded(coded) if tunnel.is_some() && coded.code == Code(kit_runtime::codes::NO_CLUSTER) => {
+            Failure::Coded(coded) if tunnel.is_some() && coded.code == Code(kit_system::codes::NO_CLUSTER) => {
                 failure.with_help("add the cluster's file to the command: a Swarm without a leader cannot return it")
             }
             _ => failure,
@@ -63,7 +63,7 @@ impl Recover {
                  After the recovery, check your last changes with `docker service ls` and `kitc history`, and repeat missing ones."
             )?;
         }
-        let name = operator.backend.cluster();
+        let name = operator.connection.cluster();
         confirm::confirm(console, &format!("Recover the managers of {name}?"), self.yes)?;
         let shown = ProgressLine::new();
         let recovered = block_on(async {
@@ -85,7 +85,7 @@ impl Recover {
         }
         writeln!(console.out(), "{name} has a leader again; its controllers repair the other nodes")?;
         if let Recovered::StartedAgain(lost) = &recovered {
-            if operator.backend.is_provider_api_only() {
+            if operator.connection.route() == Route::ProviderOnly {
                 let named: Vec<String> = lost.iter().map(|member| format!("--rejoin {member}")).collect();
                 writeln!(
                     console.out(),
@@ -96,7 +96,7 @@ impl Recover {
                 return Ok(Exit::Fine);
             }
             for member in lost {
-                let when = match kit_runtime::has_hosts(&spec.provider.kind) {
+                let when = match crate::providers::PROVIDERS.has_hosts(&spec.provider.kind) {
                     true => "when its host answers; if the host is lost, replace it in the file",
                     false => "on its volume, because its certificate has expired",
                 };

@@ -4,6 +4,7 @@ use std::io::Write as _;
 
 use clap::Args;
 use kit_lang::Code;
+use kit_operator::Progress as _;
 
 use crate::cluster::{ClusterArgs, block_on};
 use crate::committed::RefreshArgs;
@@ -38,9 +39,9 @@ impl Release {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let graph = self.input.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
         let (name, provider) = (printable_line(&graph.cluster.name), &graph.cluster.provider.kind);
-        if !kit_runtime::has_hosts(provider) {
+        if !crate::providers::PROVIDERS.has_hosts(provider) {
             let why = format!("only hosts of std/ssh can be released, and cluster {name} uses {provider}");
-            return Err(Failure::new(Code(kit_runtime::codes::PROVIDER_NOT_SERVED), why)
+            return Err(Failure::new(Code(kit_system::codes::PROVIDER_NOT_SERVED), why)
                 .with_help("`kitc pause` stops all changes and repairs"));
         }
         let shown = ProgressLine::new();
@@ -56,7 +57,8 @@ impl Release {
             confirm::confirm(console, "Remove Kit from these hosts?", self.yes)?;
             console.flush()
         };
-        let released = block_on(kit_runtime::release_hosts(&graph, self.cluster_args.clusters(), confirm, &shown));
+        let directory = self.cluster_args.clusters().directory_of(&graph.cluster.name);
+        let released = block_on(kit_ssh::release_hosts(&graph, &directory, confirm, &|line| shown.step(line)));
         shown.finish();
         released?;
         writeln!(console.out(), "cluster {name} is released; the program /usr/local/bin/kitc stays on its hosts")?;

@@ -3,16 +3,17 @@
 use std::cell::{OnceCell, RefCell};
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
 
+use kit_controller::ThisMachine;
 use kit_lang::Code;
-use kit_runtime::{
-    BOOT_DOCUMENT, Engine, EngineLocation, MANAGER_DIRECTORY, ManagerBackend, Operator, SshTunnel, ThisMachine,
-    engine_socket,
-};
+use kit_operator::{Connection, EngineLocation, Operator, Route};
+use kit_swarm::{Engine, engine_socket};
+use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
+use kit_system::ssh::SshTunnel;
 
 use crate::cluster::block_on;
 use crate::failure::Failure;
+use crate::providers::PROVIDERS;
 
 /// Directory on the operator's machine for the last known state of clusters that were reached through a manager.
 const OPERATOR_DIRECTORY: &str = ".kit/clusters";
@@ -48,18 +49,18 @@ impl ThroughManager {
     /// Returns the operator that works through a manager, if `operator` sees only the provider. If no manager answers, returns one that
     /// sees only the provider, and reports the reason when it needs the Swarm.
     pub(crate) fn find(&self, operator: Operator) -> Operator {
-        if !operator.backend.is_provider_api_only() {
+        if operator.connection.route() != Route::ProviderOnly {
             return operator;
         }
         let mut found = self.found.borrow_mut();
-        found.take_if(|found| found.backend.cluster() != operator.backend.cluster());
+        found.take_if(|found| found.connection.cluster() != operator.connection.cluster());
         let connect = || aside(|| block_on(async { Ok(operator.connect().await?) })).ok().flatten();
         found.get_or_insert_with(|| connect().unwrap_or_else(|| operator.clone())).clone()
     }
 }
 
 fn remote_operator(to: &str, cluster: Option<&str>) -> Result<Operator, Failure> {
-    open(EngineLocation::Remote(SshTunnel::open(to)?), cluster, Path::new(OPERATOR_DIRECTORY))
+    open(EngineLocation::Remote(Box::new(SshTunnel::open(to)?)), cluster, Path::new(OPERATOR_DIRECTORY))
 }
 
 /// Returns the operator for this machine, if it is a manager. Machines that Kit created have a boot document; on others the Docker
@@ -70,12 +71,12 @@ fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
     if machine.read_boot_document().is_ok() {
         let engine = engine_of_this_machine()?;
         let asked = async {
-            let provider = kit_runtime::provider_of;
-            Ok(ManagerBackend::of_this_machine(&machine, engine, MANAGER_DIRECTORY, &provider).await?.0)
+            let service = kit_agent::engine_of_this_machine();
+            Ok(Connection::of_this_machine(&machine, engine, service, MANAGER_DIRECTORY, &PROVIDERS).await?.0)
         };
-        let backend = aside(|| block_on(asked))?;
-        backend.must_be(cluster)?;
-        return Ok(Some(Operator::new(Arc::new(backend))));
+        let connection = aside(|| block_on(asked))?;
+        connection.must_be(cluster)?;
+        return Ok(Some(Operator::new(connection)));
     }
     let Some(engine) = local_engine() else { return Ok(None) };
     match open(EngineLocation::Local(engine), cluster, Path::new(MANAGER_DIRECTORY)) {
@@ -94,14 +95,13 @@ fn local_engine() -> Option<Engine> {
 pub(crate) fn engine_of_this_machine() -> Result<Engine, Failure> {
     engine_socket()
         .map(Engine::at)
-        .map_err(|error| Failure::new(Code(kit_runtime::codes::NOT_A_MANAGER), error.to_string()))
+        .map_err(|error| Failure::new(Code(kit_system::codes::NOT_A_MANAGER), error.to_string()))
 }
 
 fn open(through: EngineLocation, cluster: Option<&str>, directory: &Path) -> Result<Operator, Failure> {
-    let provider = kit_runtime::provider_of;
-    let backend =
-        aside(|| block_on(async { Ok(ManagerBackend::open(through, cluster, directory, &provider).await?) }))?;
-    Ok(Operator::new(Arc::new(backend)))
+    let connection =
+        aside(|| block_on(async { Ok(Connection::to_manager(through, cluster, directory, &PROVIDERS).await?) }))?;
+    Ok(Operator::new(connection))
 }
 
 /// Runs `ask` on a separate thread, because some callers already run an event loop.

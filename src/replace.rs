@@ -37,7 +37,7 @@ impl Replace {
         let address = Address::from(self.address.as_str());
         let changed = block_on(async { Ok(operator.order(&address, None).await?) })
             .map_err(|failure| instead_of_file(failure, Some(&self.address)))?;
-        let status = self.cluster_args.complete("kitc status", operator.backend.cluster(), None);
+        let status = self.cluster_args.complete("kitc status", operator.connection.cluster(), None);
         let effect = operator.translate("will get a new machine");
         writeln!(console.out(), "{} {effect}; `{status}` shows the progress", self.address)?;
         commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console)?;

@@ -69,7 +69,7 @@ impl Restore {
             }
             return Ok(Exit::Fine);
         }
-        let refused = |why| Failure::new(Code(kit_runtime::codes::CHANGE_REFUSED), why);
+        let refused = |why| Failure::new(Code(kit_system::codes::CHANGE_REFUSED), why);
         let (source, data) = self.source(&snapshots, &retired).map_err(refused)?;
         let question =
             format!("{address} returns to {data}. If it has a volume now, that is kept, but no longer used.");
@@ -86,7 +86,7 @@ impl Restore {
             return Err(refused(format!("{kind} {id} does not exist any more; nothing was changed")));
         }
         let changed = block_on(async { Ok(operator.order(&address, Some(&source)).await?) })?;
-        let status = self.cluster_args.complete("kitc status", operator.backend.cluster(), None);
+        let status = self.cluster_args.complete("kitc status", operator.connection.cluster(), None);
         writeln!(console.out(), "{address} will be restored from {id}; `{status}` shows the progress")?;
         commit::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console)?;
         Ok(Exit::Fine)

@@ -45,7 +45,7 @@ impl Resume {
     pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let operator = self.cluster_args.operator()?;
         let addresses = |texts: &[String]| texts.iter().map(|text| Address::from(text.as_str())).collect();
-        let what = kit_runtime::Resume {
+        let what = kit_planner::Resume {
             address: self.member.as_deref().map(Address::from),
             replace_volumes: addresses(&self.replace_volume),
             outages: addresses(&self.allow_outage),

@@ -5,7 +5,7 @@ use std::io::Write as _;
 use clap::{Args, Subcommand};
 use kit_lang::Code;
 use kit_model::Address;
-use kit_runtime::SimulatedBackend;
+use kit_operator::SimulatedCloud;
 use kit_sim::CloudFault;
 
 use crate::cluster::ClusterArgs;
@@ -114,10 +114,10 @@ impl Sim {
 
 impl TargetArgs {
     fn inject(&self, done: &str, fault: fn(Address) -> CloudFault, console: &mut Console) -> Result<Exit, Failure> {
-        let backend = self.cluster_args.simulated()?;
-        check_targets_exist(&backend, &self.addresses, false)?;
+        let connection = self.cluster_args.simulated()?;
+        check_targets_exist(&connection, &self.addresses, false)?;
         for text in &self.addresses {
-            let address = backend.inject(text, fault)?;
+            let address = connection.inject(text, fault)?;
             writeln!(console.out(), "{}: {done}", printable(address.as_str()))?;
         }
         Ok(Exit::Fine)
@@ -129,10 +129,10 @@ impl TargetArgs {
         fault: fn(std::net::IpAddr) -> CloudFault,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
-        let backend = self.cluster_args.simulated()?;
-        check_targets_exist(&backend, &self.addresses, true)?;
+        let connection = self.cluster_args.simulated()?;
+        check_targets_exist(&connection, &self.addresses, true)?;
         for text in &self.addresses {
-            let ip = backend.inject_at_ip(text, fault)?;
+            let ip = connection.inject_at_ip(text, fault)?;
             writeln!(console.out(), "{ip}: {done}")?;
         }
         Ok(Exit::Fine)
@@ -140,8 +140,8 @@ impl TargetArgs {
 }
 
 /// Fails if a target never existed, before any fault is injected. `ips_too` allows IP addresses.
-fn check_targets_exist(backend: &SimulatedBackend, texts: &[String], ips_too: bool) -> Result<(), Failure> {
-    let known = backend.addresses()?;
+fn check_targets_exist(connection: &SimulatedCloud, texts: &[String], ips_too: bool) -> Result<(), Failure> {
+    let known = connection.addresses()?;
     for text in texts {
         let address = Address::from(text.as_str());
         let is_ip = ips_too && text.parse::<std::net::IpAddr>().is_ok();
@@ -149,7 +149,7 @@ fn check_targets_exist(backend: &SimulatedBackend, texts: &[String], ips_too: bo
             continue;
         }
         let of_group: Vec<&str> = known.iter().filter(|one| one.group() == text).map(Address::as_str).collect();
-        let failure = |why: String| Failure::new(Code(kit_runtime::codes::SIM_REFUSED), why);
+        let failure = |why: String| Failure::new(Code(kit_system::codes::SIM_REFUSED), why);
         if !of_group.is_empty() {
             let listed: Vec<&str> = of_group.iter().take(MAX_NAMED).copied().collect();
             let rest = if of_group.len() > MAX_NAMED { " …" } else { "" };
@@ -178,8 +178,8 @@ const MAX_NAMED: usize = 8;
 
 impl StatusArgs {
     fn status(&self, console: &mut Console) -> Result<Exit, Failure> {
-        let backend = self.cluster_args.simulated()?;
-        let lines = backend.truth(self.all).map_err(|error| Failure::new(Code(error.code), error.message))?;
+        let connection = self.cluster_args.simulated()?;
+        let lines = connection.truth(self.all).map_err(|error| Failure::new(Code(error.code), error.message))?;
         for line in lines {
             writeln!(console.out(), "{}", printable(&line))?;
         }

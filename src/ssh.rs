@@ -63,8 +63,8 @@ impl Target {
         let (user, address) = self.address.split_once('@').map_or((None, &*self.address), |(a, b)| (Some(a), b));
         let operator = self.cluster_args.operator()?;
         let (hosts, cluster) =
-            (Hosts::of(&operator, &self.cluster_args, user, Some(address))?, operator.backend.cluster());
-        if hosts.spec.is_ok_and(|spec| kit_runtime::is_simulated(&spec.provider.kind)) {
+            (Hosts::of(&operator, &self.cluster_args, user, Some(address))?, operator.connection.cluster());
+        if hosts.spec.is_ok_and(|spec| kit_operator::is_simulated(&spec.provider.kind)) {
             return Err(Failure::new(codes::NO_LOGIN, "simulated machines have no shell and no logs").with_help(
                 format!(
                     "`{}` shows what the controllers did",
@@ -75,7 +75,7 @@ impl Target {
         let found = hosts.running.into_iter().find(|host| host.address.as_str() == address);
         found.map(|host| host.access).ok_or_else(|| {
             let status = self.cluster_args.complete("kitc status", cluster, None);
-            Failure::new(Code(kit_runtime::codes::NO_SUCH_MEMBER), format!("{address} has no running machine"))
+            Failure::new(Code(kit_system::codes::NO_SUCH_MEMBER), format!("{address} has no running machine"))
                 .with_help(format!("`{status}` lists the machines"))
         })
     }

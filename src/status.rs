@@ -3,7 +3,7 @@
 use std::io::Write as _;
 
 use clap::Args;
-use kit_runtime::{Report, Row};
+use kit_operator::{Report, Row};
 
 use crate::cluster::{AnyCluster, block_on};
 use crate::console::Console;

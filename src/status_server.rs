@@ -21,11 +21,11 @@ use std::sync::Arc;
 
 use clap::Args;
 use kit_model::{Address, Spec};
-use kit_runtime::Operator;
-
-use crate::failure::Failure;
+use kit_operator::Operator;
 pub(crate) use listener::Listener;
 use server::Server;
+
+use crate::failure::Failure;
 
 /// Options of the HTTP server.
 #[derive(Debug, Default, Args)]
@@ -67,7 +67,7 @@ pub(crate) fn serve(
     if listener.is_remote() {
         print_notice(&format!(
             "warning: everyone who can reach {address} can read the state of {}: there is no authentication and no encryption",
-            operator.backend.cluster()
+            operator.connection.cluster()
         ));
     }
     let server = Server::start(listener, operator.clone(), Arc::clone(spec), members.to_vec())?;

@@ -6,7 +6,8 @@ use std::path::Path;
 use clap::Args;
 use kit_lang::Code;
 use kit_model::{Address, Role};
-use kit_runtime::{OWN_PROGRAM, Report, own_sha256};
+use kit_operator::Report;
+use kit_system::own_program::{OWN_PROGRAM, own_sha256};
 use semver::Version;
 
 use crate::cluster::{AnyCluster, block_on};
@@ -45,18 +46,18 @@ impl Upgrade {
         let report = block_on(async { Ok(operator.report(None).await?) })?;
         // Kit never replaces a host, so workers on hosts would keep their version.
         let has_hosts = block_on(async { Ok(operator.last_known_graph().await) })?
-            .is_some_and(|(_, graph)| kit_runtime::has_hosts(&graph.cluster.provider.kind));
-        let managers = members(&report, has_hosts && operator.backend.only_reachable_member().is_none());
+            .is_some_and(|(_, graph)| crate::providers::PROVIDERS.has_hosts(&graph.cluster.provider.kind));
+        let managers = members(&report, has_hosts && operator.connection.manager().is_none());
         if managers.is_empty() {
             let why = format!("no manager of {} has a machine", report.cluster);
             return Err(
-                Failure::new(Code(kit_runtime::codes::NOT_UPGRADED), why).with_help("`kitc status` shows the reason")
+                Failure::new(Code(kit_system::codes::NOT_UPGRADED), why).with_help("`kitc status` shows the reason")
             );
         }
         if !self.allow_downgrade {
             for member in members(&report, false) {
                 // A kitc that does not run has no version, and the upgrade repairs it.
-                let output = block_on(async { Ok(operator.backend.run_kitc(member, &["--version"]).await) })?;
+                let output = block_on(async { Ok(operator.connection.run_kitc(member, &["--version"]).await) })?;
                 check_version(member, &String::from_utf8_lossy(&output.unwrap_or_default()))?;
             }
         }
@@ -68,12 +69,11 @@ impl Upgrade {
         for member in managers {
             let installed = block_on(async {
                 tokio::select! {
-                    done = operator.backend.install_kitc(member, Path::new(OWN_PROGRAM), sha256) => Ok(done),
+                    done = operator.connection.install_kitc(member, Path::new(OWN_PROGRAM), sha256) => Ok(done),
                     () = interrupt::received() => Err(interrupt::failure()),
                 }
             })?;
-            installed
-                .map_err(|why| Failure::new(Code(kit_runtime::codes::NOT_UPGRADED), format!("{member}: {why}")))?;
+            installed.map_err(|why| Failure::new(Code(kit_system::codes::NOT_UPGRADED), format!("{member}: {why}")))?;
             writeln!(console.out(), "{member}: upgraded")?;
             console.flush()?;
         }
@@ -89,7 +89,7 @@ fn check_version(member: &Address, output: &str) -> Result<(), Failure> {
         (Some(installed), Ok(own)) if installed > own => {
             let why = format!("{member} has kitc {installed}, which is newer than this one, {own}");
             let help = "use a newer kitc, or add --allow-downgrade; an older controller stops if it cannot read the cluster state";
-            Err(Failure::new(Code(kit_runtime::codes::NOT_UPGRADED), why).with_help(help))
+            Err(Failure::new(Code(kit_system::codes::NOT_UPGRADED), why).with_help(help))
         }
         _ => Ok(()),
     }

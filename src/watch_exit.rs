@@ -4,7 +4,7 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use kit_model::Spec;
-use kit_runtime::{DestroyOutcome, Operator};
+use kit_operator::{DestroyOutcome, Operator};
 use tokio::time::sleep;
 
 /// Interval between checks. It is long, because each check queries the provider.
@@ -36,5 +36,5 @@ pub(crate) fn print_notice(operator: &Operator, over: &DestroyOutcome) {
         }
     };
     // An error on standard error has nowhere to be reported.
-    let _ = writeln!(std::io::stderr(), "cluster {} was destroyed; {volumes}", operator.backend.cluster());
+    let _ = writeln!(std::io::stderr(), "cluster {} was destroyed; {volumes}", operator.connection.cluster());
 }

@@ -50,7 +50,7 @@ impl Aws {
     /// Shows the resources, prompts and adopts them.
     #[cfg(feature = "aws")]
     pub(super) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        use kit_runtime::Revision;
+        use kit_provider::Revision;
 
         use crate::cluster::block_on;
         use crate::committed::RefreshArgs;
@@ -59,7 +59,7 @@ impl Aws {
 
         let graph = self.input.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
         let cluster = &graph.cluster;
-        let failure = |why: String| Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_ADOPT), why);
+        let failure = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_ADOPT), why);
         let provider = kit_aws::AwsProvider::of(&cluster.name, &cluster.provider);
         let provider = provider.map_err(|why| failure(format!("{}: {why}", cluster.name)))?;
         let spec = Revision::of(&graph)?.spec;
@@ -107,7 +107,7 @@ impl Aws {
     #[cfg(not(feature = "aws"))]
     pub(super) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
         let Self { input: _, resources: _, cluster_args: _, yes: _ } = self;
-        let why = kit_runtime::BUILT_WITHOUT_EC2;
-        Err(Failure::new(kit_lang::Code(kit_runtime::codes::CANNOT_APPLY), why))
+        let why = crate::providers::BUILT_WITHOUT_EC2;
+        Err(Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why))
     }
 }

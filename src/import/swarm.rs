@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use clap::Args;
 use kit_lang::Code;
 use kit_model::{DOCKER_POOL, IpNet};
-use kit_runtime::{FoundNode, FoundSwarm, SshLogin};
+use kit_ssh::{FoundNode, FoundSwarm};
+use kit_system::ssh::SshLogin;
 
 use crate::apply::Apply;
 use crate::cluster::block_on;
@@ -60,7 +61,7 @@ impl Swarm {
             return Err(crate::init::exists(&self.file).with_help(help));
         }
         let login = SshLogin::parse(&self.via)?;
-        let swarm = block_on(async { Ok(kit_runtime::inspect_swarm(&login).await?) })?;
+        let swarm = block_on(async { Ok(kit_ssh::inspect_swarm(&login).await?) })?;
         check_managers(&swarm)?;
         let text = describe(&swarm, &login, &self.name);
         let text = kit_lang::format(&text).unwrap_or(text);
@@ -77,7 +78,7 @@ impl Swarm {
             writeln!(console.out(), "left out: {}, which is not ready", printable_line(&node.hostname))?;
         }
         Apply::of_file(self.file, self.yes).run(console).map_err(|failure| match failure {
-            Failure::Coded(failure) if failure.code == Code(kit_runtime::codes::NOT_CONFIRMED) => {
+            Failure::Coded(failure) if failure.code == Code(kit_system::codes::NOT_CONFIRMED) => {
                 Failure::Coded(failure.with_help(format!("edit the file if you like; `kitc apply {file}` continues")))
             }
             other => other,
@@ -91,7 +92,7 @@ fn is_listed(node: &FoundNode) -> bool {
 
 /// Checks that the managers are ready, and that their number is odd.
 fn check_managers(swarm: &FoundSwarm) -> Result<(), Failure> {
-    let cannot = |why: String| Failure::new(Code(kit_runtime::codes::CANNOT_ADOPT), why);
+    let cannot = |why: String| Failure::new(Code(kit_system::codes::CANNOT_ADOPT), why);
     let managers: Vec<&FoundNode> = swarm.nodes.iter().filter(|node| node.is_manager).collect();
     if let Some(node) = managers.iter().find(|node| !is_listed(node)) {
         return Err(cannot(format!("the manager {} is not ready", printable_line(&node.hostname)))

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kit_runtime::{ConditionGroup, ControllerStatus, EventRecord, Health, Report, Row};
+use kit_operator::{ConditionGroup, ControllerStatus, Health, Report, Row};
+use kit_system::event_log::EventRecord;
 use serde::Serialize;
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use kit_runtime::{ControllerStatus, Health, Report};
+use kit_operator::{ControllerStatus, Health, Report};
 
 use super::status_cache::ClusterStatus;
 

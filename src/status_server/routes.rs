@@ -9,7 +9,7 @@ use axum::http::header::{CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use kit_model::Address;
-use kit_runtime::{ControllerStatus, Operator};
+use kit_operator::{ControllerStatus, Operator};
 use serde::Serialize;
 
 use super::live::Live;
@@ -55,7 +55,7 @@ impl ServerState {
         let (controllers, mut error) = self.controllers();
         let report = status.report.as_ref().map(|(_, report)| report);
         error = error.or_else(|| status.failed.clone());
-        if let Some(report) = report.filter(|report| report.health == kit_runtime::Health::Down) {
+        if let Some(report) = report.filter(|report| report.health == kit_operator::Health::Down) {
             error.get_or_insert_with(|| report.headline());
         }
         let leader = report.and_then(|report| report.leader.as_ref());
@@ -87,7 +87,7 @@ async fn live_data(State(state): State<Arc<ServerState>>) -> Response {
     let (controllers, error) = state.controllers();
     // A process without managers of its own only shows the cluster.
     let error = error.filter(|_| !state.members.is_empty());
-    json(StatusCode::OK, &Live::of(state.operator.backend.cluster(), &status, &controllers, error))
+    json(StatusCode::OK, &Live::of(state.operator.connection.cluster(), &status, &controllers, error))
 }
 
 async fn cluster_status(State(state): State<Arc<ServerState>>) -> Response {
@@ -104,7 +104,7 @@ async fn cluster_status(State(state): State<Arc<ServerState>>) -> Response {
 
 async fn metrics_text(State(state): State<Arc<ServerState>>) -> Response {
     let status = state.cache.latest().await;
-    let body = metrics::text(state.operator.backend.cluster(), &status, &state.controllers().0);
+    let body = metrics::text(state.operator.connection.cluster(), &status, &state.controllers().0);
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], body).into_response()
 }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kit_model::{Level, Spec};
-use kit_runtime::{EventReader, EventRecord, Operator, Report};
+use kit_operator::{Operator, Report};
+use kit_system::event_log::{EventReader, EventRecord};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -63,8 +64,8 @@ impl StatusCache {
 }
 
 async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<ClusterStatus>, wanted: Arc<Notify>) {
-    let mut reader = EventReader::new(&*operator.backend);
-    let mut others = EventReader::of_other_managers(&*operator.backend);
+    let mut reader = EventReader::new(operator.connection.directory());
+    let mut others = EventReader::of_other_managers(operator.connection.directory());
     let mut status = ClusterStatus::default();
     let mut events = VecDeque::new();
     loop {

@@ -8,7 +8,8 @@ use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use kit_model::{Action, Authority, Call, CallId, Outcome};
-use kit_runtime::ClusterBackend as _;
+use kit_operator::Clusters;
+use kit_provider::Registry;
 use kit_sim::CloudFault;
 use serde_json::Value;
 
@@ -661,7 +662,8 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
     let cluster = Cluster::applied();
     let status = cluster.status();
     let volumes = pairing(&status);
-    let backend = kit_runtime::find_simulated(None, &cluster.path(".kit/sim")).expect("the cloud");
+    let (directory, providers) = (&cluster.path(".kit/sim"), &Registry { providers: &[], left_out: &[] });
+    let cloud = Clusters { directory, providers }.find_simulated(None).expect("the cloud");
     let call = Call {
         id: CallId(1),
         address: "managers.m1".into(),
@@ -671,13 +673,14 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
     };
     let event_loop = tokio::runtime::Runtime::new().expect("an event loop");
     let uid = status["uid"].as_str().expect("claimed").into();
-    let outcome = event_loop.block_on(async { backend.provider().send(&uid, &call, &|| Ok(())).await });
+    let outcome =
+        event_loop.block_on(async { cloud.clone().connection().provider().send(&uid, &call, &|| Ok(())).await });
     assert_eq!(outcome, Outcome::Done);
 
-    backend.inject("managers.m1", |_| CloudFault::PartialListings(u32::MAX)).expect("fault injected");
+    cloud.inject("managers.m1", |_| CloudFault::PartialListings(u32::MAX)).expect("fault injected");
     assert_eq!(cluster.refused(&["destroy", FILE, "--yes", "demo"]), "KIT8022");
     assert_eq!(cluster.status()["destroying"], false, "nothing is deleted");
-    backend.inject("managers.m1", |_| CloudFault::PartialListings(0)).expect("fault removed");
+    cloud.inject("managers.m1", |_| CloudFault::PartialListings(0)).expect("fault removed");
 
     let planned = String::from_utf8_lossy(&cluster.run(&["destroy", FILE]).stdout).into_owned();
     assert!(planned.contains(&format!("volume {} (no longer used) is kept", volumes[0].2)), "{planned}");

@@ -181,10 +181,13 @@ fn cluster_lifecycle_on_a_real_engine() {
 
     // All operators use the same key for the Swarm.
     runtime.block_on(async {
-        let place =
-            |name: &str| kit_runtime::create_backend(&graph, &cluster.directory.path().join(name)).expect("a place");
+        let providers = &kit_provider::Registry { providers: &[kit_docker::DEFINITION], left_out: &[] };
+        let place = |name: &str| {
+            let directory = &cluster.directory.path().join(name);
+            kit_operator::Clusters { directory, providers }.create(&graph).expect("a connection")
+        };
         assert!(place("first").swarm_key().await.expect("an answer").is_none());
-        let (key, other) = (kit_runtime::new_key().expect("random"), kit_runtime::new_key().expect("random"));
+        let (key, other) = (kit_operator::new_key().expect("random"), kit_operator::new_key().expect("random"));
         for _ in 0..2 {
             place("first").store_swarm_key(&key).await.expect("kept");
         }

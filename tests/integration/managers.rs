@@ -8,7 +8,6 @@ use std::sync::Arc;
 
 use kit_graph::{Graph, Properties, Value};
 use kit_model::{Action, Authority, BootDocument, Call, CallId, Generation, Outcome, Provider, RevisionId, Token};
-use kit_runtime::ProviderAccess;
 
 use crate::root;
 
@@ -181,7 +180,10 @@ async fn form(manager: &Manager) -> Graph {
     assert!(compiled.status.success(), "{compiled:?}");
     let bytes = std::fs::read(manager.path("revision.json")).expect("a graph");
     let graph = Graph::from_bytes(&bytes).expect("a graph");
-    let provider = kit_runtime::provider_of(&graph, ProviderAccess::Operator).expect("served");
+    let provider =
+        (kit_docker::DEFINITION.for_operator)(&graph.cluster.name, &serde_json::json!(graph.cluster.provider))
+            .expect("valid settings")
+            .provider;
     provider.claim_cluster(&graph.cluster.name, UID.into()).await.expect("a claim");
     let size = Properties::from_iter([("size".to_owned(), Value::Int(20 << 30))]);
     let token = Token::of_volume(&UID.into(), &"managers.m1".into(), Generation(0));

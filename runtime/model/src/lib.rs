@@ -5,6 +5,7 @@
 mod action;
 mod autoscale;
 mod boot;
+mod capabilities;
 mod clock;
 mod cluster_state;
 mod codes;
@@ -29,8 +30,6 @@ mod traits;
 mod wording;
 mod workload;
 
-pub use ipnet::IpNet;
-
 pub use action::{
     Action, Authority, Call, CallError, CallId, ErrorClass, Lease, MachineRequest, Outcome, ServiceChange,
 };
@@ -39,6 +38,7 @@ pub use boot::{
     BootDisk, BootDocument, BootReport, BootStage, DataDisk, ManagerState, Membership, NewNodeReason, ServiceOrders,
     ServiceReport,
 };
+pub use capabilities::{Console, Hosts, NewHost, Permissions, SecretStore, Snapshots, StepLog};
 pub use clock::Now;
 pub use cluster_state::{
     Approval, Batch, ClusterState, Commit, Failures, Intent, LeaseHolder, LeaseState, MAX_STATE_BYTES, Operation,
@@ -59,6 +59,7 @@ pub use inventory::{
     Attachment, ClusterClaim, Details, HostProblem, HostWork, Inventory, LiveResource, LoadBalancer, Machine,
     MachineState, OwnershipTags, Snapshot, TargetState, UnmanagedResource, Volume, VolumeState,
 };
+pub use ipnet::IpNet;
 pub use last_good::LastGood;
 pub use metadata::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
 pub use plan::{BlockedCondition, Condition, Plan, Risk, Step, short_duration};
@@ -74,8 +75,7 @@ pub use swarm::{
 };
 pub use ticket::{CaDigest, JoinCredentials, Nonce, NonceHash, Redemption, SwarmPin, Ticket, TicketKey};
 pub use traits::{
-    Admission, LeaderDetector, NewHost, Provider, ProviderError, StateStore, StepLog, SwarmControl, TRACE_TARGET,
-    VOLUME,
+    Admission, Host, HostState, LeaderDetector, Provider, ProviderError, StateStore, SwarmControl, TRACE_TARGET, VOLUME,
 };
 pub use wording::Wording;
 pub use workload::{

@@ -1,18 +1,18 @@
 //! Interfaces to the provider, the Docker Engine and the store. All implementations pass the tests of `kit-conformance`.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use ipnet::IpNet;
-use kit_graph::{Instance, Secrets};
+use kit_graph::Instance;
 
 use crate::action::{Call, MachineRequest, Outcome};
-use crate::boot::BootDocument;
+use crate::boot::{BootDocument, BootReport};
+use crate::capabilities::{Console, Hosts, Permissions, SecretStore, Snapshots};
 use crate::cluster_state::{ClusterState, Versioned};
-use crate::identity::{Address, ClusterUid, MachineId, RevisionId};
-use crate::inventory::{ClusterClaim, Inventory, Snapshot};
+use crate::identity::{Address, BootId, ClusterUid, RevisionId};
+use crate::inventory::{ClusterClaim, Inventory};
 use crate::spec::Spec;
 use crate::store::{CommitResult, StateVersion, StoreError};
 use crate::swarm::{Leadership, SwarmView};
@@ -61,18 +61,6 @@ impl fmt::Display for ProviderError {
 
 impl std::error::Error for ProviderError {}
 
-/// Receiver of progress messages.
-pub type StepLog<'a> = &'a (dyn Fn(&str) + Send + Sync);
-
-/// Planned change of a host that is not part of the cluster yet.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewHost {
-    /// True if it is a node of the Swarm already, and stays that node.
-    pub is_adopted: bool,
-    /// Description for a plan.
-    pub what: String,
-}
-
 /// Kind of a member's volume in [`Provider::can_change`].
 pub const VOLUME: &str = "Volume";
 
@@ -114,67 +102,29 @@ pub trait Provider: Send + Sync {
         None
     }
 
-    /// Returns the end of a machine's console output. Empty by default: other providers reach their machines without it.
-    async fn console_output(&self, _machine: &MachineId) -> Result<String, ProviderError> {
-        Ok(String::new())
+    /// Returns the console output of machines, if the provider has one. Operators need it to verify host keys.
+    fn console(&self) -> Option<&dyn Console> {
+        None
     }
 
-    /// Checks the hosts of `spec` that exist without Kit, and describes what Kit does to each new one. Changes nothing.
-    async fn check_hosts(&self, _spec: &Spec) -> Result<BTreeMap<Address, NewHost>, ProviderError> {
-        Ok(BTreeMap::new())
+    /// Returns the operations on hosts, if the machines exist without Kit.
+    fn hosts(&self) -> Option<&dyn Hosts> {
+        None
     }
 
-    /// Prepares the hosts of `spec` before it is committed, so that the managers can reach them. Only operators call it. `step` gets a line
-    /// for each change. Returns the members with a host that was installed again, and has lost its Swarm state.
-    async fn prepare_hosts(&self, _spec: &Spec, _step: StepLog<'_>) -> Result<Vec<Address>, ProviderError> {
-        Ok(Vec::new())
+    /// Returns the snapshots of volumes, if the provider takes them.
+    fn snapshots(&self) -> Option<&dyn Snapshots> {
+        None
     }
 
-    /// Returns the members that still have a host, although the last call of [`Provider::prepare_hosts`] did not have them. Sends no request.
-    fn removed_hosts(&self) -> Vec<Address> {
-        Vec::new()
+    /// Returns the permissions of the managers, if Kit sets them at the provider.
+    fn permissions(&self) -> Option<&dyn Permissions> {
+        None
     }
 
-    /// Ends the access between the cluster and the hosts of `members`, which have left the Swarm. `step` gets a line for each host.
-    async fn prune_hosts(&self, _members: &[Address], _step: StepLog<'_>) -> Result<(), ProviderError> {
-        Ok(())
-    }
-
-    /// Removes the host of a worker from the cluster without its help, and its nodes from the Swarm, although they may be ready. `nodes` are all
-    /// nodes of the Swarm. The committed revision does not have `address`. Fails by default: other machines are terminated at their provider.
-    async fn evict_host(
-        &self,
-        _address: &Address,
-        _nodes: &[crate::Node],
-        _step: StepLog<'_>,
-    ) -> Result<(), ProviderError> {
-        Err(ProviderError::new("", "this provider has no hosts"))
-    }
-
-    /// Returns true if volumes have the field `snapshots`.
-    fn takes_snapshots(&self) -> bool {
-        false
-    }
-
-    /// Returns the snapshots of a member's volumes, the newest first. None by default: not every provider takes them.
-    async fn snapshots(&self, _uid: &ClusterUid, _address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
-        Ok(Vec::new())
-    }
-
-    /// Adds missing permissions of the managers for this version and for the machines of `spec`. Only operators call it. Returns the changed
-    /// role, if any.
-    async fn update_iam_policy(&self, _spec: &Spec) -> Result<Option<String>, ProviderError> {
-        Ok(None)
-    }
-
-    /// Returns the secrets of a cluster by fingerprint, for its first manager. `None` if the provider wrote them to a file on the machine.
-    async fn secrets(&self, _uid: &ClusterUid) -> Result<Option<Secrets>, ProviderError> {
-        Ok(None)
-    }
-
-    /// Deletes the data of [`Provider::secrets`], after the Swarm has it.
-    async fn forget_secrets(&self, _uid: &ClusterUid) -> Result<(), ProviderError> {
-        Ok(())
+    /// Returns the store from which the first manager reads the cluster's secrets. Without one, they are in a file on its machine.
+    fn secret_store(&self) -> Option<&dyn SecretStore> {
+        None
     }
 
     /// Lists all resources with the tags of `uid`, and unmanaged resources at `ips`.
@@ -188,6 +138,30 @@ pub trait Provider: Send + Sync {
 
     /// Removes a volume that an operator named. Controllers never do.
     async fn remove_volume(&self, uid: &ClusterUid, volume: &crate::VolumeId) -> Result<(), ProviderError>;
+}
+
+/// Machine of a controller. Simulated machines exist only in the state of the simulated cloud.
+#[async_trait]
+pub trait Host: Send + Sync {
+    /// Returns its state.
+    async fn state(&self) -> HostState;
+
+    /// Returns its boot document. None if Kit did not create the machine.
+    async fn boot_document(&self) -> Option<BootDocument>;
+
+    /// Returns the boot reports of other machines that this machine has received.
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)>;
+}
+
+/// State of a controller's machine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HostState {
+    /// It is running, with this boot ID.
+    Running(BootId),
+    /// It is suspended, and continues later in the same boot.
+    Frozen,
+    /// It is not running, for this reason.
+    Down(String),
 }
 
 /// Detects the Swarm leader through the local Docker Engine.

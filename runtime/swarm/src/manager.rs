@@ -57,6 +57,14 @@ impl ManagerEngine {
         Ok(Self { engine, uid, names, service, own_node: Arc::default(), writing: Arc::default() })
     }
 
+    /// Returns a manager that only reads and commits. Requests to stop or start its Docker Engine fail.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn without_service(engine: Engine, uid: ClusterUid) -> Result<Self, InvalidUid> {
+        Self::new(engine, uid, Arc::new(crate::ServiceCommands::of_commands(Vec::new(), Vec::new())))
+    }
+
     /// Returns the client of the Docker Engine.
     #[must_use]
     pub fn engine(&self) -> &Engine {

@@ -82,7 +82,9 @@ fn root() -> PathBuf {
 /// Returns the source code of the controller and of the command line.
 fn code() -> String {
     let mut text = String::new();
-    let mut directories = vec![root().join("runtime/src"), root().join("runtime/swarm/src"), root().join("src")];
+    let mut directories =
+        Vec::from(["agent", "controller", "operator", "swarm"].map(|name| root().join(format!("runtime/{name}/src"))));
+    directories.push(root().join("src"));
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(&directory).expect("a directory") {
             let path = entry.expect("an entry").path();

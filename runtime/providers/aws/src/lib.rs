@@ -9,6 +9,7 @@ mod adoption;
 mod cloudformation;
 mod cluster_claim;
 mod connection;
+mod definition;
 mod errors;
 mod instance;
 mod listing;
@@ -33,8 +34,8 @@ mod volumes;
 
 pub use adoption::Adoptions;
 pub use cloudformation::Stack;
+pub use definition::{DEFINITION, release};
 pub use errors::{CODES, ErrorMeaning, Source, meaning_of};
-pub use instance::rebalance_recommendation;
 pub use metadata::AwsSource;
 pub use policy::{of_administrator, of_importer, of_managers, of_operator};
 pub use provider::{AwsProvider, PROVIDER};

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use aws_sdk_ec2::error::{ProvideErrorMetadata, SdkError};
@@ -16,10 +16,12 @@ use aws_smithy_runtime_api::client::result::ConnectorError;
 use aws_smithy_runtime_api::client::runtime_components::RuntimeComponents;
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
-    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, GuardedCall, Inventory,
-    MachineId, MachineRequest, Now, Outcome, Provider, ProviderError, RevisionId, Snapshot, Spec, VolumeId,
+    Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, Console, ErrorClass, GuardedCall,
+    Inventory, MachineId, MachineRequest, Outcome, Permissions, Provider, ProviderError, RevisionId, SecretStore,
+    Snapshot, Snapshots, Spec, VolumeId,
 };
-use rustix::time::{ClockId, clock_gettime};
+use kit_system::clock::{Clock as _, SystemClock};
+use parking_lot::Mutex;
 use tokio::sync::{OnceCell, mpsc, oneshot};
 
 use crate::adoption::{AdoptionInput, Adoptions};
@@ -104,12 +106,12 @@ impl AwsProvider {
 
     /// Sets the first revision, which the first manager writes into the Swarm.
     pub fn set_first_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
-        *self.revision.lock().unwrap_or_else(PoisonError::into_inner) = Some((revision, bytes));
+        *self.revision.lock() = Some((revision, bytes));
     }
 
     /// Sets all secrets of the cluster, by fingerprint, for the first manager. See [`AwsProvider::ensure_manager_role`].
     pub fn set_first_secrets(&self, secrets: Secrets) {
-        *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = secrets;
+        *self.secrets.lock() = secrets;
     }
 
     /// Checks that `revision` fits into the user data of the first manager's machine.
@@ -158,12 +160,12 @@ impl AwsProvider {
         wanted: &'a Adoptions,
     ) -> Result<AdoptionInput<'a>, ProviderError> {
         let connection = self.connection().await;
-        let there = match uid {
+        let resources = match uid {
             Some(uid) => connection.resources(uid).await.map_err(Failure::into_provider)?,
             None => Vec::new(),
         };
         let known: BTreeMap<Address, String> =
-            there.into_iter().map(|resource| (resource.mark.address, resource.id)).collect();
+            resources.into_iter().map(|resource| (resource.mark.address, resource.id)).collect();
         if let Some((address, id)) = wanted.iter().find(|(address, id)| known.get(*address).is_some_and(|is| is != *id))
         {
             let is = &known[address];
@@ -177,7 +179,7 @@ impl AwsProvider {
 
     /// Sets the specification of a new cluster. A subnet without a `zone` is then created in a zone that offers its instance types.
     pub fn set_first_spec(&self, spec: &Spec) {
-        *self.instance_types.lock().unwrap_or_else(PoisonError::into_inner) = types_in(spec);
+        *self.instance_types.lock() = types_in(spec);
     }
 
     /// Creates the policy and the instance profile of the managers' role, and stores the secrets for the first manager. May be repeated.
@@ -187,17 +189,17 @@ impl AwsProvider {
     pub async fn ensure_manager_role(&self, spec: &Spec) -> Result<(), ProviderError> {
         let connection = self.connection().await;
         connection.ensure_manager_role(spec).await?;
-        let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let secrets = self.secrets.lock().clone();
         if secrets.is_empty() { Ok(()) } else { connection.put_secrets(&self.cluster, &secrets).await }
     }
 
     fn remember(&self, cluster: &str, cluster_claim: Option<&ClusterClaim>) {
         let known = cluster_claim.map(|cluster_claim| (cluster.to_owned(), cluster_claim.clone(), Instant::now()));
-        *self.cluster_claim.lock().unwrap_or_else(PoisonError::into_inner) = known;
+        *self.cluster_claim.lock() = known;
     }
 
     fn remembered(&self, cluster: &str) -> Option<ClusterClaim> {
-        let known = self.cluster_claim.lock().unwrap_or_else(PoisonError::into_inner);
+        let known = self.cluster_claim.lock();
         let (_, cluster_claim, _) =
             known.as_ref().filter(|(of, _, at)| of == cluster && at.elapsed() < CLAIM_CACHE_TIME)?;
         Some(cluster_claim.clone())
@@ -208,8 +210,8 @@ impl AwsProvider {
     }
 
     fn revision_for(&self, boot: &BootDocument) -> Option<Arc<[u8]>> {
-        let given = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
-        given
+        let first = self.revision.lock();
+        first
             .as_ref()
             .filter(|(revision, _)| boot.seed && *revision == boot.revision)
             .map(|(_, bytes)| Arc::clone(bytes))
@@ -221,7 +223,7 @@ impl AwsProvider {
         match &provider_call.action {
             Action::CreateResource { address, instance, content, changes, token } => {
                 let changes = *changes;
-                let instance_types = &self.instance_types.lock().unwrap_or_else(PoisonError::into_inner).clone();
+                let instance_types = &self.instance_types.lock().clone();
                 let creation = resources::ResourceCreation {
                     connection,
                     known,
@@ -362,36 +364,28 @@ impl Provider for AwsProvider {
         errors::remedy(code)
     }
 
-    async fn console_output(&self, machine: &MachineId) -> Result<String, ProviderError> {
-        self.connection().await.console_output(machine).await.map_err(Failure::into_provider)
+    fn console(&self) -> Option<&dyn Console> {
+        Some(self)
     }
 
     fn can_change(&self, from: &Instance, to: &Instance) -> bool {
         resources::can_change(from, to)
     }
 
-    fn takes_snapshots(&self) -> bool {
-        true
+    fn snapshots(&self) -> Option<&dyn Snapshots> {
+        Some(self)
     }
 
-    async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
-        self.connection().await.snapshots(uid, address).await.map_err(Failure::into_provider)
+    fn permissions(&self) -> Option<&dyn Permissions> {
+        Some(self)
     }
 
-    async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
-        self.connection().await.update_iam_policy(spec).await
-    }
-
-    async fn secrets(&self, _uid: &ClusterUid) -> Result<Option<Secrets>, ProviderError> {
-        self.connection().await.secrets(&self.cluster).await
-    }
-
-    async fn forget_secrets(&self, _uid: &ClusterUid) -> Result<(), ProviderError> {
-        self.connection().await.forget_secrets(&self.cluster).await
+    fn secret_store(&self) -> Option<&dyn SecretStore> {
+        Some(self)
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        let at = now();
+        let at = SystemClock.now();
         let inventory = self.connection().await.list(uid, ips, at).await.map_err(Failure::into_provider)?;
         self.known.learn(uid, &inventory);
         Ok(inventory)
@@ -415,14 +409,35 @@ impl Provider for AwsProvider {
     }
 }
 
-fn now() -> Now {
-    let boot = clock_gettime(ClockId::Boottime);
-    let seconds = u64::try_from(boot.tv_sec).unwrap_or(0);
-    let milliseconds = u64::try_from(boot.tv_nsec).unwrap_or(0) / 1_000_000;
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    Now {
-        boot_ms: seconds.saturating_mul(1000).saturating_add(milliseconds),
-        wall_ms: u64::try_from(wall).unwrap_or(u64::MAX),
+#[async_trait]
+impl Console for AwsProvider {
+    async fn output(&self, machine: &MachineId) -> Result<String, ProviderError> {
+        self.connection().await.console_output(machine).await.map_err(Failure::into_provider)
+    }
+}
+
+#[async_trait]
+impl Snapshots for AwsProvider {
+    async fn snapshots_of(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
+        self.connection().await.snapshots(uid, address).await.map_err(Failure::into_provider)
+    }
+}
+
+#[async_trait]
+impl Permissions for AwsProvider {
+    async fn update_permissions(&self, spec: &Spec) -> Result<Option<String>, ProviderError> {
+        self.connection().await.update_iam_policy(spec).await
+    }
+}
+
+#[async_trait]
+impl SecretStore for AwsProvider {
+    async fn secrets(&self, _uid: &ClusterUid) -> Result<Option<Secrets>, ProviderError> {
+        self.connection().await.secrets(&self.cluster).await
+    }
+
+    async fn forget_secrets(&self, _uid: &ClusterUid) -> Result<(), ProviderError> {
+        self.connection().await.forget_secrets(&self.cluster).await
     }
 }
 

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use kit_aws::{Adoptions, AwsSource, of_administrator, of_importer, of_managers, of_operator};
 use kit_graph::{Cluster, FORMAT_VERSION, Graph, Instance, Resource};
 use kit_model::{
-    Action, Address, Authority, MachineId, MachineState, MetadataQuery, MetadataSource as _, Outcome, Provider as _,
-    Volume, VolumeId, VolumeState,
+    Action, Address, Authority, Console as _, MachineId, MachineState, MetadataQuery, MetadataSource as _, Outcome,
+    Provider as _, Snapshots as _, Volume, VolumeId, VolumeState,
 };
 use serde_json::Value;
 use tokio::sync::Mutex;
@@ -246,7 +246,7 @@ async fn operator_policy_matches_calls() {
     assert_eq!(world.provider.check_new_cluster(&spec(&world)).await, [""; 0]);
     let volume = life_of_a_member(&world, "managers.m1").await;
     let machine = world.provider.list(&world.uid, &[]).await.expect("listed").machines.remove(0);
-    world.provider.console_output(&machine.id).await.expect("read");
+    world.provider.output(&machine.id).await.expect("read");
     let properties = Arc::new([("size".to_owned(), "2GiB".into())].into_iter().collect());
     for _ in 0..2 {
         // A repeated request must not fail, although EC2 refuses a second change for hours.
@@ -263,7 +263,7 @@ ec2.create_subnet_cidr_reservation(SubnetId=subnet, Cidr='{}/32', ReservationTyp
     for (address, _) in adoptions.iter().rev() {
         world.provider.remove_resource(&world.uid, address).await.expect("removed");
     }
-    world.provider.snapshots(&world.uid, &"a.m1".into()).await.expect("listed");
+    world.provider.snapshots_of(&world.uid, &"a.m1".into()).await.expect("listed");
     assert_eq!(denied(), [""; 0]);
     world.provider.release_cluster(&world.cluster, &world.uid).await.expect("released");
     drop(limit);

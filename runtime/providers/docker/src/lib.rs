@@ -14,6 +14,7 @@ mod listing;
 mod machines;
 mod names;
 mod networks;
+mod operator;
 mod privileges;
 mod provider;
 mod records;
@@ -21,5 +22,6 @@ mod seed;
 mod volumes;
 
 pub use engine_proxy::EngineProxy;
+pub use operator::DEFINITION;
 pub use provider::{DockerProvider, MACHINE_SOCKET, MachineStatus, PROVIDER};
 pub use seed::{BOOT_DOCUMENT, KITC, REVISION, USER_DATA};

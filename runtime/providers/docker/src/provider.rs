@@ -2,17 +2,17 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bollard::models::{ContainerInspectResponse, ContainerStateStatusEnum};
 use kit_graph::{Instance, Secrets, Value};
 use kit_model::{
     Action, Address, Admission, BootDocument, Call, ClusterClaim, ClusterUid, ErrorClass, GuardedCall, Inventory,
-    MachineId, Now, Outcome, Provider, ProviderError, RevisionId, VolumeId,
+    MachineId, Outcome, Provider, ProviderError, RevisionId, VolumeId,
 };
-use rustix::time::{ClockId, clock_gettime};
+use kit_system::clock::{Clock as _, SystemClock};
+use parking_lot::Mutex;
 
 use crate::addresses::ReservedIps;
 use crate::engine::{Engine, EngineError, machine_id, refused};
@@ -105,12 +105,12 @@ impl DockerProvider {
 
     /// Sets the first revision, which the first manager writes into the Swarm.
     pub fn set_first_revision(&self, revision: RevisionId, bytes: Arc<[u8]>) {
-        *self.revision.lock().unwrap_or_else(PoisonError::into_inner) = Some((revision, bytes));
+        *self.revision.lock() = Some((revision, bytes));
     }
 
     /// Sets all secrets of the cluster, by fingerprint, for the first manager.
     pub fn set_first_secrets(&self, secrets: Secrets) {
-        *self.secrets.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(secrets));
+        *self.secrets.lock() = Some(Arc::new(secrets));
     }
 
     /// Returns the state of the machine of `member`.
@@ -183,13 +183,13 @@ impl DockerProvider {
     }
 
     fn revision_for(&self, boot: &BootDocument) -> Option<Arc<[u8]>> {
-        let first = self.revision.lock().unwrap_or_else(PoisonError::into_inner);
+        let first = self.revision.lock();
         first.as_ref().filter(|(revision, _)| *revision == boot.revision).map(|(_, bytes)| Arc::clone(bytes))
     }
 
     async fn execute(&self, uid: &ClusterUid, action: &Action, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let engine = &self.engine;
-        let secrets = self.secrets.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let secrets = self.secrets.lock().clone();
         let seed_files =
             SeedFiles { revision: None, secrets: secrets.as_deref(), setup: None, kitc: self.kitc.as_deref() };
         match action {
@@ -255,7 +255,7 @@ impl Provider for DockerProvider {
     }
 
     async fn list(&self, uid: &ClusterUid, ips: &[IpAddr]) -> Result<Inventory, ProviderError> {
-        let at = now();
+        let at = SystemClock.now();
         self.engine.list(uid, ips, at).await
     }
 
@@ -287,16 +287,5 @@ fn socket_of(provider: &Instance) -> Result<Option<PathBuf>, String> {
         Some(path) if path.starts_with('/') => Ok(Some(path.into())),
         Some(path) => Err(format!("`host`: expected an absolute path after unix://, found \"{path}\"")),
         None => Err(format!("`host`: expected a unix socket of this machine (unix:///PATH), found {host}")),
-    }
-}
-
-fn now() -> Now {
-    let boot = clock_gettime(ClockId::Boottime);
-    let seconds = u64::try_from(boot.tv_sec).unwrap_or(0);
-    let milliseconds = u64::try_from(boot.tv_nsec).unwrap_or(0) / 1_000_000;
-    let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    Now {
-        boot_ms: seconds.saturating_mul(1000).saturating_add(milliseconds),
-        wall_ms: u64::try_from(wall).unwrap_or(u64::MAX),
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use kit_aws::AwsProvider;
 use kit_graph::{SecretText, Secrets};
-use kit_model::{Action, ErrorClass, Outcome, Provider as _};
+use kit_model::{Action, ErrorClass, Outcome, Permissions as _, Provider as _, SecretStore as _};
 
 use crate::world::{self, by_hand, provider_of};
 use crate::{changes, class, fault, turn};
@@ -115,7 +115,7 @@ iam.add_role_to_instance_profile(InstanceProfileName='{profile}', RoleName='{oth
 async fn missing_permissions_are_added() {
     let Some((world, _turn)) = turn().await else { return };
     let spec = world::spec(&world);
-    let renew = || world.provider.update_iam_policy(&spec);
+    let renew = || world.provider.update_permissions(&spec);
     assert_eq!(renew().await, Ok(None), "there is no role");
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     world.provider.ensure_manager_role(&world::spec(&world)).await.expect("ready");
@@ -144,7 +144,7 @@ iam.put_role_policy(RoleName='{role}', PolicyName='kit', PolicyDocument=json.dum
         group.machine = machine.into();
     }
     larger.members.clear();
-    assert_eq!(world.provider.update_iam_policy(&larger).await, Ok(Some(format!("IAM role {role}"))));
+    assert_eq!(world.provider.update_permissions(&larger).await, Ok(Some(format!("IAM role {role}"))));
     assert_eq!((renew().await, written()), (Ok(None), 5), "both types are allowed");
     // The manual addition was kept, so that it can be removed now.
     change("remove('ec2:GetConsoleOutput')");
@@ -177,8 +177,8 @@ print(iam.create_policy(PolicyName='kit-boundary', PolicyDocument=json.dumps(doc
     iam(&format!("iam.delete_role_permissions_boundary(RoleName='{role}')"));
     let mut spec = world::spec(&world);
     spec.provider.properties.insert("permissions_boundary".to_owned(), boundary.into());
-    assert_eq!(provider.update_iam_policy(&spec).await, Ok(Some(format!("IAM role {role}"))));
-    assert_eq!(provider.update_iam_policy(&spec).await, Ok(None));
+    assert_eq!(provider.update_permissions(&spec).await, Ok(Some(format!("IAM role {role}"))));
+    assert_eq!(provider.update_permissions(&spec).await, Ok(None));
     let has = by_hand(&format!(
         "iam = boto3.client('iam')\nprint(iam.get_role(RoleName='{role}')['Role']['PermissionsBoundary']['PermissionsBoundaryArn'])"
     ));

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use kit_graph::Value;
-use kit_model::{Action, ErrorClass, Outcome, Provider as _};
+use kit_model::{Action, ErrorClass, Outcome, Provider as _, Snapshots as _};
 
 use crate::world::{CALLER, by_hand, until};
 use crate::{attached, changes, class, fault, running, turn, volume};
@@ -76,7 +76,7 @@ async fn volume_keeps_its_last_snapshots() {
     let address = CALLER.into();
     let volume = volume(&world, "a.m1").await;
     let take = |since_wall_ms: u64| Action::TakeSnapshot { volume: volume.id.clone(), since_wall_ms, keep: 2 };
-    let taken = async || world.provider.snapshots(&world.uid, &address).await.expect("snapshots");
+    let taken = async || world.provider.snapshots_of(&world.uid, &address).await.expect("snapshots");
     let created = world.list().await.snapshots[&volume.id];
     assert_eq!(world.call(take(u64::MAX)).await, Outcome::Done);
     let first = taken().await.remove(0);
@@ -110,7 +110,7 @@ print(ec2.create_snapshot(VolumeId='{0}', TagSpecifications=[dict(ResourceType='
         let take = Action::TakeSnapshot { volume: volume.id.clone(), since_wall_ms: u64::MAX, keep: 0 };
         assert_eq!(world.call(take).await, Outcome::Done);
     }
-    let left = world.provider.snapshots(&world.uid, &CALLER.into()).await.expect("snapshots");
+    let left = world.provider.snapshots_of(&world.uid, &CALLER.into()).await.expect("snapshots");
     assert!(left.iter().any(|snapshot| snapshot.id.as_str() == taken[0]), "{left:#?}");
     assert_eq!(left.len(), 2, "the other tool's, and the newest of Kit");
 }
@@ -121,7 +121,7 @@ async fn volume_is_created_from_a_snapshot() {
     let volume = volume(&world, "a.m1").await;
     let take = Action::TakeSnapshot { volume: volume.id, since_wall_ms: 0, keep: 1 };
     assert_eq!(world.call(take).await, Outcome::Done);
-    let taken = world.provider.snapshots(&world.uid, &CALLER.into()).await.expect("snapshots").remove(0);
+    let taken = world.provider.snapshots_of(&world.uid, &CALLER.into()).await.expect("snapshots").remove(0);
     let from = |id: &str| {
         let mut create = world.create_volume("a.m2");
         if let Action::CreateVolume { snapshot, .. } = &mut create {

@@ -9,7 +9,7 @@ use kit_graph::Instance;
 use kit_model::{
     Address, Admission, BootDocument, BootId, BootReport, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult,
     Inventory, LeaderDetector, Leadership, Membership, Outcome, Provider, ProviderError, RevisionId, Snapshot,
-    StateStore, StateVersion, StoreError, SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
+    Snapshots, StateStore, StateVersion, StoreError, SwarmControl, SwarmView, VOLUME, Versioned, VolumeId,
 };
 
 use super::{SimFile, SimFileError};
@@ -133,11 +133,14 @@ impl Provider for SimProvider {
             && names.all(|name| name == "snapshots" || from.properties.get(name) == to.properties.get(name))
     }
 
-    fn takes_snapshots(&self) -> bool {
-        true
+    fn snapshots(&self) -> Option<&dyn Snapshots> {
+        Some(self)
     }
+}
 
-    async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
+#[async_trait]
+impl Snapshots for SimProvider {
+    async fn snapshots_of(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
         let at = self.file.now();
         self.request(|cloud, _| Ok(cloud.snapshots(uid, address, at)))
     }
@@ -232,12 +235,8 @@ impl Provider for SimMember {
         self.provider.can_change(from, to)
     }
 
-    fn takes_snapshots(&self) -> bool {
-        true
-    }
-
-    async fn snapshots(&self, uid: &ClusterUid, address: &Address) -> Result<Vec<Snapshot>, ProviderError> {
-        self.provider.snapshots(uid, address).await
+    fn snapshots(&self) -> Option<&dyn Snapshots> {
+        self.provider.snapshots()
     }
 }
 

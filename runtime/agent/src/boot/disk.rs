@@ -1,0 +1,290 @@
+//! The disk of a member's volume, if the provider only attaches it. It is found independently of its device name, formatted once while it is new and
+//! blank, and mounted.
+
+mod content;
+mod find;
+mod superblock;
+#[cfg(test)]
+mod tests;
+mod tools;
+mod watch;
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use content::Content;
+use find::{AttachedDisk, DevicePaths, SearchResult, UnresponsiveDisks, find};
+use kit_model::{BootDisk, BootDocument, DataDisk};
+use kit_planner::{DiskName, DiskStep, disk as decide};
+use kit_system::{OperatorError, atomic_file, codes};
+use rustix::fs::{major, minor, statvfs};
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+use tools::Check;
+pub(super) use tools::wait_for_mkfs;
+use watch::{SEARCH_INTERVAL, Watch};
+
+use super::steps::Steps;
+
+/// Timeout for the disk to appear. A cloud attaches it once the machine runs, which may take minutes.
+const TIME_LIMIT: Duration = Duration::from_secs(300);
+
+/// File that records which disk was mounted, in the directory of the boot document, on the root disk.
+const MOUNTED: &str = "disk.json";
+
+/// Maximum size of this file, in bytes.
+const MAX_MOUNTED_BYTES: usize = 4096;
+
+/// Free space below which a warning is reported, in percent.
+const LOW_SPACE_PERCENT: u64 = 5;
+
+/// A disk and its mount point.
+pub(super) struct Disk<'a> {
+    disk: &'a BootDisk,
+    name: DiskName,
+    place: &'a Path,
+    memory: PathBuf,
+    shown: DevicePaths,
+    time_limit: Duration,
+    search_interval: Duration,
+}
+
+/// Mounted disk.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct MountedDisk {
+    /// Origin of the mount.
+    pub(super) how: Outcome,
+    /// Its device.
+    pub(super) device: String,
+    /// True if the volume grew, and its file system was grown.
+    pub(super) grown: bool,
+    /// Warnings for the operator.
+    pub(super) warnings: Vec<String>,
+}
+
+impl MountedDisk {
+    /// Reports the result for the disk with this serial number.
+    pub(super) fn report(self, serial: &str, steps: &mut Steps<'_>) {
+        let shown = format!("disk {serial} ({})", self.device);
+        for warning in self.warnings {
+            steps.warn("boot-disk", warning);
+        }
+        if self.grown {
+            steps.did("boot-disk", format!("grew the file system of {shown}"));
+        }
+        match self.how {
+            Outcome::AlreadyMounted => steps.is("boot-disk", format!("{shown} is mounted")),
+            Outcome::Mounted => steps.did("boot-disk", format!("mounted {shown}")),
+            Outcome::Formatted => steps.did("boot-disk", format!("formatted and mounted the new {shown}")),
+        }
+    }
+}
+
+/// Result of mounting a disk.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Outcome {
+    /// It was mounted before.
+    AlreadyMounted,
+    /// It was mounted.
+    Mounted,
+    /// It was new: formatted and mounted.
+    Formatted,
+}
+
+/// Record of a mounted disk, which is never formatted again.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Mounted {
+    serial: String,
+    uuid: String,
+}
+
+impl<'a> Disk<'a> {
+    /// Returns the disk of the machine with the boot document `document` at `path`.
+    pub(super) fn of(document: &BootDocument, path: &Path, disk: &'a BootDisk, place: &'a Path) -> Self {
+        let name = DiskName::of(&document.uid, &document.address);
+        let memory = path.with_file_name(MOUNTED);
+        let (shown, time_limit, search_interval) = (DevicePaths::of_linux(), TIME_LIMIT, SEARCH_INTERVAL);
+        Self { disk, name, place, memory, shown, time_limit, search_interval }
+    }
+
+    /// Returns the disk of the member's data volume.
+    pub(super) fn of_data(document: &BootDocument, path: &Path, data: &'a DataDisk) -> Self {
+        Self {
+            name: DiskName::of(&document.uid, &document.address.data_volume()),
+            memory: path.with_file_name(format!("data-{MOUNTED}")),
+            ..Self::of(document, path, &data.disk, Path::new(&data.mount))
+        }
+    }
+
+    /// Mounts the disk. `mounted` is true if something is mounted there already, which is then only checked.
+    pub(super) async fn mount(&self, mounted: bool) -> Result<MountedDisk, OperatorError> {
+        let mut asked = UnresponsiveDisks::default();
+        let (at, copies) = self.wait_for_disk(&mut asked).await?;
+        let shown = at.device.display().to_string();
+        let failed =
+            |why: String| OperatorError::new(codes::NO_VOLUME, format!("disk {} ({shown}): {why}", self.disk.serial));
+        let copies = copies.iter().map(|copy| {
+            format!("{} also has the label {}: it is a copy, and is ignored", copy.display_name(), self.name.label)
+        });
+        let silent = asked.silent().filter(|disk| disk.number != at.number).map(|disk| {
+            let seconds = superblock::READ_TIMEOUT.as_secs();
+            format!("{} did not answer within {seconds} s, and is ignored; it may be defective", disk.display_name())
+        });
+        let mut warnings: Vec<String> = copies.chain(silent).collect();
+        if mounted {
+            self.check_mounted(&at)?;
+            let grown = grow(&shown, &mut warnings).await;
+            warnings.extend(self.low_space_warning());
+            return Ok(MountedDisk { how: Outcome::AlreadyMounted, device: shown, grown, warnings });
+        }
+        if is_read_only(&at) {
+            let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
+            return Err(failed(why.to_owned()));
+        }
+        let content = content::observe(&at.device).await.map_err(failed)?;
+        let was_mounted = self.was_mounted()?;
+        let how = match decide(self.disk, &self.name, &content.found, content.bytes, was_mounted) {
+            DiskStep::Format => Outcome::Formatted,
+            DiskStep::Mount => Outcome::Mounted,
+            DiskStep::Refuse(why) => return Err(self.refused(&shown, &why, &content)),
+        };
+        if let Some(whole) = content.file_system_bytes.filter(|whole| *whole > content.bytes) {
+            let why = format!("it is truncated: its file system has {whole} bytes, the disk only {}", content.bytes);
+            return Err(
+                failed(why).with_help("nothing was changed; check that the provider attached the complete volume")
+            );
+        }
+        if how == Outcome::Formatted {
+            tools::make(&shown, &self.name.label, &self.name.uuid).await.map_err(failed)?;
+        }
+        match tools::check(&shown).await.map_err(failed)? {
+            Check::Intact => {}
+            Check::Damaged(why) => {
+                let error = failed(format!("its file system is damaged, and was not changed: {why}"));
+                return Err(error.with_help(format!(
+                    "make a snapshot first; then repair it with `e2fsck -f {shown}`, and run `kitc boot`"
+                )));
+            }
+        }
+        fs::create_dir_all(self.place).map_err(|error| failed(error.to_string()))?;
+        tools::mount(&shown, &self.place.display().to_string()).await.map_err(failed)?;
+        self.record_mount()?;
+        let grown = how == Outcome::Mounted && grow(&shown, &mut warnings).await;
+        warnings.extend(self.low_space_warning());
+        Ok(MountedDisk { how, device: shown, grown, warnings })
+    }
+
+    /// Waits for the disk. Returns it with its copies.
+    async fn wait_for_disk(
+        &self,
+        asked: &mut UnresponsiveDisks,
+    ) -> Result<(AttachedDisk, Vec<AttachedDisk>), OperatorError> {
+        let begun = Instant::now();
+        let watch = Watch::of(&self.shown.paths(), self.search_interval);
+        loop {
+            watch.begin();
+            let others = match find(&self.shown, self.disk, &self.name.uuid, asked).await {
+                SearchResult::One { disk, copies } => return Ok((disk, copies)),
+                SearchResult::Many { by, disks } => {
+                    let shown = list(&disks);
+                    let why = format!("several disks match {} by {by}: {shown}; none is used", self.disk.serial);
+                    return Err(OperatorError::new(codes::WRONG_VOLUME, why)
+                        .with_help("nothing was changed; detach the copies"));
+                }
+                SearchResult::None(others) => others,
+            };
+            let Some(left) = self.time_limit.checked_sub(begun.elapsed()).filter(|left| !left.is_zero()) else {
+                let (serial, seconds) = (&self.disk.serial, self.time_limit.as_secs());
+                let shown = if others.is_empty() { "none".to_owned() } else { list(&others) };
+                let why = format!("disk {serial} is not attached after {seconds} s; Docker is not started");
+                return Err(OperatorError::new(codes::NO_VOLUME, why).with_help(format!(
+                    "check that the provider attached {serial} to this machine; its disks: {shown}"
+                )));
+            };
+            watch.changed(left).await;
+        }
+    }
+
+    /// Checks that the mounted disk is this one.
+    fn check_mounted(&self, at: &AttachedDisk) -> Result<(), OperatorError> {
+        let (place, device) = (self.place.display(), at.device.display());
+        let mounted = fs::metadata(self.place)
+            .map_err(|error| OperatorError::new(codes::NO_VOLUME, format!("{place}: {error}")))?;
+        if mounted.dev() == at.number {
+            return Ok(());
+        }
+        let serial = &self.disk.serial;
+        let number = format!("{}:{}", major(mounted.dev()), minor(mounted.dev()));
+        let why = format!("the file system at {place} (device {number}) is not disk {serial} ({device})");
+        Err(OperatorError::new(codes::WRONG_VOLUME, why)
+            .with_help(format!("check /etc/fstab, unmount {place}, and run `kitc boot`, which mounts the disk itself")))
+    }
+
+    fn refused(&self, device: &str, why: &str, content: &Content) -> OperatorError {
+        let error = format!("cannot use disk {} ({device}): {why}", self.disk.serial);
+        let help = match &content.copy {
+            Some(copy) if copy.uuid == self.name.uuid => format!(
+                "nothing was changed; make a snapshot first, then restore the superblock with `e2fsck -b {} -B {} {device}`, and run \
+                 `kitc boot`",
+                copy.block, copy.block_bytes
+            ),
+            _ => "nothing was changed; check to which machine the disk belongs".to_owned(),
+        };
+        OperatorError::new(codes::WRONG_VOLUME, error).with_help(help)
+    }
+
+    fn low_space_warning(&self) -> Option<String> {
+        const MIB: u64 = 1 << 20;
+        let space = statvfs(self.place).ok()?;
+        let (all, free) =
+            (space.f_blocks.saturating_mul(space.f_frsize), space.f_bavail.saturating_mul(space.f_frsize));
+        (free < all / 100 * LOW_SPACE_PERCENT).then(|| {
+            let (serial, free, all) = (&self.disk.serial, free / MIB, all / MIB);
+            format!("disk {serial} is nearly full: {free} MiB of {all} MiB free; Docker fails without space")
+        })
+    }
+
+    /// True if this machine mounted this disk in an earlier boot.
+    fn was_mounted(&self) -> Result<bool, OperatorError> {
+        let kept =
+            atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES).map_err(|error| self.record_error(&error))?;
+        // An unreadable record was never completed, so the disk was not mounted.
+        let kept = kept.and_then(|bytes| serde_json::from_slice::<Mounted>(&bytes).ok());
+        Ok(kept.is_some_and(|kept| kept == self.mounted()))
+    }
+
+    fn record_mount(&self) -> Result<(), OperatorError> {
+        if self.was_mounted()? {
+            return Ok(());
+        }
+        let bytes = serde_json::to_vec(&self.mounted()).map_err(|error| self.record_error(&error.into()))?;
+        atomic_file::replace(&self.memory, &bytes).map_err(|error| self.record_error(&error))
+    }
+
+    fn mounted(&self) -> Mounted {
+        Mounted { serial: self.disk.serial.clone(), uuid: self.name.uuid.clone() }
+    }
+
+    fn record_error(&self, error: &std::io::Error) -> OperatorError {
+        OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", self.memory.display()))
+    }
+}
+
+/// Grows a mounted file system to the size of its device. An error is only a warning: the member works with the former size.
+async fn grow(device: &str, warnings: &mut Vec<String>) -> bool {
+    let grown = tools::grow(device).await;
+    warnings.extend(grown.as_ref().err().map(|why| format!("the file system on {device} cannot grow: {why}")));
+    grown.unwrap_or_default()
+}
+
+/// True if the kernel reports the disk as read-only.
+fn is_read_only(at: &AttachedDisk) -> bool {
+    let path = format!("/sys/dev/block/{}:{}/ro", major(at.number), minor(at.number));
+    fs::read_to_string(path).is_ok_and(|printed| printed.trim() == "1")
+}
+
+fn list(disks: &[AttachedDisk]) -> String {
+    disks.iter().map(AttachedDisk::display_name).collect::<Vec<_>>().join(", ")
+}

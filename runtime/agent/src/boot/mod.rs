@@ -1,0 +1,763 @@
+//! Boot of a machine: mounts and checks its volume, starts Docker, joins the Swarm, and starts the controller. Repeating it changes nothing.
+
+mod disk;
+mod engine_config;
+mod engine_startup;
+mod engine_storage;
+mod health;
+mod host;
+mod host_keys;
+mod join;
+mod last_boot;
+mod new_cluster;
+mod rebalance;
+mod secrets;
+mod service;
+mod setup;
+mod state_volume;
+mod steps;
+
+use std::fs;
+use std::future::Future;
+use std::path::PathBuf;
+use std::pin::pin;
+use std::time::Duration;
+
+use disk::Disk;
+pub use host::{HOST_RECORD, Installation};
+use host_keys::HostKeys;
+use join::{JoinAttempts, JoinOutcome};
+use kit_model::{BootDocument, BootReport, BootStage, NodeId, ServiceReport, Spec};
+use kit_planner::{BootRefusal, BootStep, SwarmEntry, VolumeRecord, boot, boot_new_cluster};
+use kit_provider::Registry;
+use kit_swarm::{Engine, EngineError, SwarmMembership};
+use kit_system::event_log::EventSink;
+use kit_system::file_lock::FileLock;
+use kit_system::machine::{CONTROLLER_LISTENS, boot_document_at, boot_revision};
+use kit_system::mounts::is_mounted;
+use kit_system::{OperatorError, codes, console, own_address};
+pub use last_boot::last_boot_error;
+pub use new_cluster::manager_state;
+pub use rebalance::report_rebalance;
+pub use service::run_service;
+use state_volume::StateVolume;
+use steps::Steps;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::services;
+use crate::services::{Service, Services, Storage};
+
+/// Interval for polling.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Timeout for Docker to answer after its start. With thousands of containers, it reads them all first.
+const ENGINE_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// First timeout for Docker to report its role in the Swarm. Without a leader, an answer takes 20 s.
+const PART_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Timeout for a known node to rejoin the Swarm. Without a leader it may take hours, and Docker continues to try after the boot has ended.
+const RETURN_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// Timeout for a new machine to join. The boot then fails, and is repeated.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// Interval for reporting to the managers that Docker fails to join the Swarm.
+const REPORT_EVERY: Duration = Duration::from_secs(30);
+
+/// Timeout for reporting to the managers that Docker is not started. The boot then fails, and is repeated.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Time for which an interrupted boot continues to create a file system. It takes seconds, and systemd kills the process after 90 s.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Name of the controller's service.
+const CONTROLLER: &str = "kit";
+
+/// Name of the service that boots a machine with systemd.
+const BOOT: &str = "kit-boot";
+
+/// The user data of the machine, next to its boot document. It checks the hash of `kitc`, and fetches it again if that is wrong.
+const USER_DATA: &str = "start";
+
+/// File next to the boot document in which the user data has written the image's default user.
+const DEFAULT_USER: &str = "user";
+
+/// Kind of events about SSH host keys.
+const HOST_KEYS: &str = "boot-host-keys";
+
+/// File in the directory of the boot document. Once it exists, the machine's SSH host keys count, and no longer those on the volume.
+const HOST_KEYS_SETTLED: &str = "host-keys-settled";
+
+/// Lock file in the directory of the boot document: systemd, user data and a person may each start a boot.
+const LOCK: &str = "boot.lock";
+
+/// Timeout for another boot, which may check a large disk and join late.
+const OTHER_BOOT_TIMEOUT: Duration = Duration::from_secs(3600);
+
+/// Paths on the machine.
+#[derive(Debug, Clone)]
+pub struct BootPaths {
+    /// The boot document.
+    pub document: PathBuf,
+    /// Docker's data directory, where the volume is mounted. [`BootDocument::data`] replaces it.
+    pub state: PathBuf,
+    /// Docker's configuration file.
+    pub engine_config: PathBuf,
+    /// Directory of sshd's keys.
+    pub ssh: PathBuf,
+    /// The console, whose output operators read through the provider.
+    pub console: PathBuf,
+    /// Directory of systemd's unit files.
+    pub units: PathBuf,
+    /// A directory in memory, for secrets while `setup` runs.
+    pub run: PathBuf,
+    /// Docker's socket.
+    pub socket: PathBuf,
+    /// Path of `kitc` for unit files.
+    pub program: PathBuf,
+}
+
+impl BootPaths {
+    /// Returns paths that are all in one directory, for tests.
+    #[must_use]
+    pub fn in_directory(directory: &std::path::Path) -> Self {
+        let at = |name: &str| directory.join(name);
+        Self {
+            document: at("boot.json"),
+            state: at("data"),
+            engine_config: at("daemon.json"),
+            ssh: at("ssh"),
+            console: at("console"),
+            units: at("units"),
+            run: at("run"),
+            socket: at("docker.sock"),
+            program: at("kitc"),
+        }
+    }
+}
+
+/// Result of a boot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Booted {
+    /// Number of steps that changed something.
+    pub changed: usize,
+    /// The machine's node, if it is in the Swarm.
+    pub node: Option<NodeId>,
+}
+
+/// Boots this machine as its boot document describes, and reports each step to `events`. Returns none if it is `interrupted`, but completes a file
+/// system before that.
+///
+/// With `force_new_cluster`, the machine starts the Swarm again from the Raft state on its volume. Only a person may request this, for a Swarm that can no
+/// longer elect a leader.
+///
+/// # Errors
+/// If a step fails. The next call continues there.
+pub async fn boot_machine(
+    paths: &BootPaths,
+    providers: &'static Registry,
+    force_new_cluster: bool,
+    events: &dyn EventSink,
+    interrupted: impl Future<Output = ()>,
+) -> Result<Option<Booted>, OperatorError> {
+    let document = document_of(paths)?;
+    let state = document.data.as_ref().map_or_else(|| paths.state.clone(), PathBuf::from);
+    let paths = &BootPaths { state, ..paths.clone() };
+    let mut machine = Machine {
+        engine: Engine::at(&paths.socket),
+        state_volume: StateVolume::at(&paths.state),
+        services: services::of_this_machine(&paths.units),
+        steps: Steps::new(&document.address, events),
+        document,
+        paths,
+        providers,
+        force_new_cluster,
+        has_reported: false,
+    };
+    machine.write_to_console(console::BOOTING);
+    let Some(booted) = until_interrupted(machine.boot_alone(), interrupted, disk::wait_for_mkfs()).await else {
+        return Ok(None);
+    };
+    match &booted {
+        Ok(booted) => {
+            machine.steps.end(booted.changed);
+            machine.write_to_console(console::BOOTED);
+        }
+        Err(error) => {
+            machine.steps.failed(error);
+            machine.write_to_console(&format!("{}{}", console::BOOT_FAILED, error.in_one_line()));
+            // The report of a stateful service, or one about the Swarm state, says more, and must not be replaced.
+            if !machine.has_reported && machine.document.data.is_none() {
+                machine.report_stage(BootStage::Failed(error.message.clone())).await;
+            }
+        }
+    }
+    booted.map(Some)
+}
+
+/// Runs `work`. Returns none if it is `interrupted`, but waits for `whole` before, at most [`FINISH_TIMEOUT`].
+async fn until_interrupted<T>(
+    work: impl Future<Output = T>,
+    interrupted: impl Future<Output = ()>,
+    whole: impl Future<Output = ()>,
+) -> Option<T> {
+    let mut work = pin!(work);
+    tokio::select! {
+        done = &mut work => return Some(done),
+        () = interrupted => {}
+    }
+    let last = async {
+        tokio::select! {
+            // First, so that no further step begins.
+            biased;
+            () = whole => None,
+            done = &mut work => Some(done),
+        }
+    };
+    timeout(FINISH_TIMEOUT, last).await.unwrap_or_default()
+}
+
+fn document_of(paths: &BootPaths) -> Result<BootDocument, OperatorError> {
+    let path = paths.document.display();
+    let bad = |why: String| OperatorError::new(codes::BAD_BOOT_DOCUMENT, why);
+    let document = boot_document_at(&paths.document).map_err(|error| bad(format!("{path}: {error}")))?;
+    document.ok_or_else(|| bad(format!("this machine was not created by Kit: {path} does not exist")))
+}
+
+struct Machine<'a> {
+    document: BootDocument,
+    paths: &'a BootPaths,
+    providers: &'static Registry,
+    engine: Engine,
+    state_volume: StateVolume,
+    services: Box<dyn Services>,
+    steps: Steps<'a>,
+    force_new_cluster: bool,
+    /// True once this boot has told the managers why Docker does not run.
+    has_reported: bool,
+}
+
+impl Machine<'_> {
+    /// Boots once no other boot of this machine is running.
+    async fn boot_alone(&mut self) -> Result<Booted, OperatorError> {
+        let path = self.paths.document.with_file_name(LOCK);
+        let failed =
+            |error: std::io::Error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()));
+        let _alone = match FileLock::try_take(&path).map_err(failed)? {
+            Some(lock) => lock,
+            None => {
+                self.steps.is("boot-waits", "waiting for another `kitc boot` on this machine".to_owned());
+                FileLock::take(&path, OTHER_BOOT_TIMEOUT).await.map_err(failed)?
+            }
+        };
+        self.boot().await
+    }
+
+    async fn boot(&mut self) -> Result<Booted, OperatorError> {
+        let document = &self.document;
+        let role = if document.manager { "a manager" } else { "not a manager" };
+        self.steps.is(
+            "boot-document",
+            format!("{}, {role}, of cluster {}, generation {}", document.address, document.uid, document.generation.0),
+        );
+        self.install_boot_service().await?;
+        if self.document.data.is_some() {
+            return self.boot_service().await;
+        }
+        if self.is_host() {
+            let accepted = Installation { paths: self.paths }.accept_changes(&self.document).await;
+            accepted.map_err(|why| OperatorError::new(codes::ENGINE_NOT_STARTED, why))?;
+        }
+        let mut runs = self.engine_is_ours().await?;
+        self.force_new_cluster &= !runs || !self.has_leader().await;
+        let (finding, record, entry) = self.decide_join(&mut runs).await?;
+        self.claim_volume(&finding, record).await?;
+        if let Err(error) = self.mount_data_volume().await {
+            // Containers would write to the root disk.
+            return Err(self.without_engine(runs, error).await);
+        }
+        runs &= !self.set_up(&[]).await?;
+        if let SwarmEntry::ForceNewCluster(_) = entry {
+            self.stop_engine().await?;
+            self.forget_docker_state()?;
+            runs = false;
+        }
+        if runs {
+            self.steps.is("boot-engine", "Docker is running with the labels of this member".to_owned());
+        } else if let Err(error) = self.start_engine().await {
+            // Docker reads its Swarm state at each start, and fails if that is damaged. Only a person can decide to give it up.
+            if let SwarmEntry::As(_) = entry {
+                self.send_report(BootReport::DockerFails(error.message.clone())).await;
+            }
+            return Err(error);
+        }
+        self.check_storage(&entry).await?;
+        self.add_user_to_docker().await;
+        if let SwarmEntry::Init | SwarmEntry::Join = entry {
+            self.check_firewall().await?;
+        }
+        match entry {
+            SwarmEntry::Init => self.init_swarm().await?,
+            SwarmEntry::ForceNewCluster(_) => self.force_new_cluster().await?,
+            SwarmEntry::As(_) | SwarmEntry::Join | SwarmEntry::NoSwarm => {}
+        }
+        self.share_secrets().await?;
+        if self.document.manager {
+            self.start_controller().await?;
+        }
+        let node = self.come_in(entry).await?;
+        self.watch_rebalance().await;
+        self.report_health().await;
+        Ok(Booted { changed: self.steps.changed(), node })
+    }
+
+    /// Writes to the console of a machine with user data. The operators of other machines reach them without it.
+    fn write_to_console(&self, message: &str) {
+        if self.paths.document.with_file_name(USER_DATA).exists() {
+            console::write(&self.paths.console, message);
+        }
+    }
+
+    /// Lets the image's default user open Docker's socket, as `kitc` and `DOCKER_HOST` do over SSH. That user can become root anyway.
+    async fn add_user_to_docker(&self) {
+        let Ok(user) = fs::read_to_string(self.paths.document.with_file_name(DEFAULT_USER)) else { return };
+        let mut usermod = std::process::Command::new("usermod");
+        usermod.args(["-aG", "docker", "--", user.trim()]);
+        if let Err(why) = kit_system::process::output_of(usermod, std::process::Stdio::null()).await {
+            self.steps.warn("boot-engine", format!("cannot add {} to the group docker: {why}", user.trim()));
+        }
+    }
+
+    /// True on a host that Kit did not create.
+    fn is_host(&self) -> bool {
+        self.paths.document.with_file_name(HOST_RECORD).exists()
+    }
+
+    /// Boots a machine with a stateful service. It is not part of the Swarm, and Docker is left alone.
+    async fn boot_service(&mut self) -> Result<Booted, OperatorError> {
+        let (finding, record, _) = self.decide_join(&mut false).await?;
+        self.claim_volume(&finding, record).await?;
+        let variables = self.prepare_service().await?;
+        self.set_up(&variables).await?;
+        self.start_service().await?;
+        Ok(Booted { changed: self.steps.changed(), node: None })
+    }
+
+    async fn mount_data_volume(&mut self) -> Result<(), OperatorError> {
+        let Some(data) = &self.document.data_disk else { return Ok(()) };
+        let is_mounted = is_mounted(data.mount.as_ref())
+            .map_err(|error| OperatorError::new(codes::NO_VOLUME, format!("{}: {error}", data.mount)))?;
+        let mounted = Disk::of_data(&self.document, &self.paths.document, data).mount(is_mounted).await?;
+        mounted.report(&data.disk.serial, &mut self.steps);
+        Ok(())
+    }
+
+    /// Records the member on its volume, and restores the SSH host keys from there.
+    async fn claim_volume(&mut self, finding: &BootReport, record: Option<VolumeRecord>) -> Result<(), OperatorError> {
+        if let Some(record) = record {
+            self.state_volume.write(&record)?;
+            self.steps.did("boot-identity", format!("the empty volume now belongs to {}", record.address));
+        } else {
+            let what = match finding {
+                BootReport::NewNode(reason) => format!("the volume belongs to this member: {reason}"),
+                _ => "the volume belongs to this member, with the state of its node".to_owned(),
+            };
+            self.steps.is("boot-identity", what);
+        }
+        // Before the host keys, which show that the machine has booted.
+        self.plan_containerd_directory()?;
+        if self.document.has_volume {
+            self.settle_host_keys().await;
+        }
+        Ok(())
+    }
+
+    /// Installs the boot service. This is the first step, so that a failed boot is repeated.
+    async fn install_boot_service(&mut self) -> Result<(), OperatorError> {
+        let storage = match self.document.data {
+            _ if self.is_host() => Storage::Host,
+            Some(_) => Storage::Service,
+            None => Storage::Docker,
+        };
+        let has_changed =
+            self.services.install_boot_service(&boot_service(self.paths), storage).await.map_err(|why| {
+                let why = format!("cannot install {BOOT}.service: {why}");
+                OperatorError::new(codes::ENGINE_NOT_STARTED, why)
+            })?;
+        let what = format!("{BOOT}.service boots this machine");
+        match has_changed {
+            Some(true) => self.steps.did("boot-units", what),
+            Some(false) => self.steps.is("boot-units", what),
+            None => {}
+        }
+        Ok(())
+    }
+
+    /// Mounts and checks the volume, and decides how the machine joins the Swarm. Stops Docker if it must not run.
+    async fn decide_join(
+        &mut self,
+        runs: &mut bool,
+    ) -> Result<(BootReport, Option<VolumeRecord>, SwarmEntry), OperatorError> {
+        let mut found = self.state_volume.observe()?;
+        if let Some(disk) = &self.document.disk.clone() {
+            let result =
+                Disk::of(&self.document, &self.paths.document, disk, &self.paths.state).mount(found.mounted).await;
+            let mounted = match result {
+                Ok(mounted) => mounted,
+                Err(error) => {
+                    // Only a wrong volume is reported. A missing one may still be attached.
+                    if error.code == codes::WRONG_VOLUME {
+                        self.send_report(BootReport::Refused(error.message.clone())).await;
+                    }
+                    return Err(self.without_engine(*runs, error).await);
+                }
+            };
+            mounted.report(&disk.serial, &mut self.steps);
+            found = self.state_volume.observe()?;
+        }
+        if self.force_new_cluster {
+            self.check_raft_state()?;
+        }
+        if let BootStep::DiscardSwarm(record) = boot(&self.document, &found) {
+            if std::mem::take(runs) {
+                self.stop_engine().await?;
+            }
+            self.state_volume.discard_swarm(&record)?;
+            let what = "deleted the Swarm state of the removed node from the volume; all other data is kept";
+            self.steps.did("boot-discard", what.to_owned());
+            found = self.state_volume.observe()?;
+        }
+        let decide = if self.force_new_cluster { boot_new_cluster } else { boot };
+        let why = match decide(&self.document, &found) {
+            BootStep::Start { finding, record, entry } => {
+                self.steps.is("boot-volume", self.state_volume.display_name(&self.document));
+                return Ok((finding, record, entry));
+            }
+            BootStep::DiscardSwarm(_) => {
+                OperatorError::new(codes::STATE_UNREADABLE, "the state of a removed node is still on the volume")
+            }
+            BootStep::StayOff(reason) => {
+                self.send_report(BootReport::NewNode(reason)).await;
+                OperatorError::new(codes::ENGINE_STAYS_OFF, format!("Docker is not started: {reason}")).with_help(
+                    format!(
+                        "to let it join as a new node with the other data on its volume, run `kitc resume --rejoin {}` on another manager; if \
+                         no manager is left, run `kitc recover`",
+                        self.document.address
+                    ),
+                )
+            }
+            BootStep::Refuse(refusal) => {
+                let error = self.refused(&refusal);
+                if error.code == codes::WRONG_VOLUME {
+                    self.send_report(BootReport::Refused(error.message.clone())).await;
+                }
+                error
+            }
+        };
+        Err(self.without_engine(*runs, why).await)
+    }
+
+    /// Reports to the managers why Docker is not started. A machine without a join ticket cannot prove its identity, and reports nothing.
+    async fn send_report(&mut self, found: BootReport) {
+        self.has_reported = true;
+        let join_attempts = JoinAttempts::of(&self.document, &self.paths.document);
+        let last_message = match &join_attempts {
+            Ok(Some(join_attempts)) => {
+                timeout(REPORT_TIMEOUT, join_attempts.send_report(&found)).await.unwrap_or(false)
+            }
+            Ok(None) | Err(_) => false,
+        };
+        if last_message {
+            self.steps.is("boot-told", "reported this to the managers; `kitc status` shows it".to_owned());
+        } else {
+            self.steps
+                .warn("boot-told", "cannot report this to a manager; only the log of this machine shows it".to_owned());
+        }
+    }
+
+    /// Tells the managers the stage of this boot, for `kitc status`. They ask a host over SSH instead. An error does not matter to the boot.
+    async fn report_stage(&self, stage: BootStage) {
+        if self.is_host() {
+            return;
+        }
+        let Ok(Some(managers)) = JoinAttempts::of(&self.document, &self.paths.document) else { return };
+        let generation = self.document.generation;
+        let report = match stage {
+            BootStage::Setup if self.document.data.is_some() => {
+                let failure = Some("the setup script is running".to_owned());
+                BootReport::Service(ServiceReport { generation, failure, removed: None })
+            }
+            // The service reports its health next.
+            _ if self.document.data.is_some() => return,
+            stage => BootReport::Stage(generation, stage),
+        };
+        let _ = timeout(REPORT_TIMEOUT, managers.send_report(&report)).await;
+    }
+
+    fn refused(&self, refusal: &BootRefusal) -> OperatorError {
+        let state = self.paths.state.display();
+        let wrong = |why: String| {
+            OperatorError::new(codes::WRONG_VOLUME, why)
+                .with_help("nothing was changed; check to which machine the volume belongs")
+        };
+        match refusal {
+            BootRefusal::NoVolume => {
+                OperatorError::new(codes::NO_VOLUME, format!("no volume is mounted at {state}; Docker is not started"))
+            }
+            BootRefusal::Another(record) => wrong(format!(
+                "the volume at {state} belongs to {} of cluster {}, but this machine is {} of cluster {}",
+                record.address, record.uid, self.document.address, self.document.uid
+            )),
+            BootRefusal::Unclaimed(what) => {
+                wrong(format!("the volume at {state} belongs to no member, but is not empty: it has {what}"))
+            }
+            BootRefusal::Unreadable(why) => {
+                wrong(format!("cannot check to which member the volume at {state} belongs: {why}"))
+            }
+            BootRefusal::AnotherNode { record, found } => {
+                wrong(format!("the volume at {state} has the state of node {found}, expected node {record}"))
+            }
+        }
+    }
+
+    /// Restores the SSH host keys of the member's previous machine. An error does not prevent the boot.
+    async fn settle_host_keys(&mut self) {
+        if let Err(why) = self.try_host_keys().await {
+            let what = "cannot keep the SSH host keys on the volume, so SSH clients may report a changed key";
+            self.steps.warn(HOST_KEYS, format!("{what}: {why}"));
+        }
+    }
+
+    async fn try_host_keys(&mut self) -> Result<(), String> {
+        let keys = HostKeys { ssh: &self.paths.ssh, volume: &self.paths.state };
+        let settled = self.paths.document.with_file_name(HOST_KEYS_SETTLED);
+        let is_new = !settled.exists();
+        if is_new && keys.take_over().map_err(|error| error.to_string())? {
+            let key = fs::read_to_string(self.paths.ssh.join("ssh_host_ed25519_key.pub")).unwrap_or_default();
+            self.write_to_console(&format!("{}{key}", console::HOST_KEY));
+            self.services.renew_ssh().await?;
+            self.steps.did(HOST_KEYS, "restored the SSH host keys of the previous machine".to_owned());
+        }
+        if keys.save().map_err(|error| error.to_string())? {
+            self.steps.did(HOST_KEYS, "saved the SSH host keys on the volume".to_owned());
+        }
+        if is_new {
+            fs::write(&settled, "").map_err(|error| format!("{}: {error}", settled.display()))?;
+        }
+        Ok(())
+    }
+
+    async fn init_swarm(&mut self) -> Result<(), OperatorError> {
+        if self.part().await? != SwarmMembership::None {
+            return Ok(());
+        }
+        let ip = own_address::of_manager(&self.document)?;
+        let failed = |why: String| OperatorError::new(codes::NOT_IN_SWARM, why);
+        let revision = boot_revision(&self.paths.document, &self.document.revision);
+        let spec = revision.as_ref().map(Spec::from_graph).transpose();
+        let spec = spec.map_err(|error| failed(format!("the first revision on this machine is invalid: {error}")))?;
+        let pool = spec.and_then(|spec| spec.overlay_pool);
+        let begun = self.engine.init_swarm(ip, pool).await;
+        begun.map_err(|error| failed(format!("cannot initialize the Swarm: {error}")))?;
+        let pool = pool.map(|pool| format!("; overlay networks use addresses of {pool}")).unwrap_or_default();
+        self.steps.did("boot-swarm", format!("initialized the Swarm at {ip}{pool}"));
+        Ok(())
+    }
+
+    async fn start_controller(&mut self) -> Result<(), OperatorError> {
+        let failed =
+            |why: String| OperatorError::new(codes::REPLICA_NOT_STARTED, format!("cannot start the controller: {why}"));
+        let started = self.services.keep_running(&controller(&self.paths.program)).await.map_err(failed)?;
+        let what = "the controller is running, and starts with the machine".to_owned();
+        if started {
+            self.steps.did("boot-replica", what)
+        } else {
+            self.steps.is("boot-replica", what)
+        }
+        Ok(())
+    }
+
+    /// Waits until the machine's node is in the Swarm, and records its ID on the volume.
+    async fn come_in(&mut self, entry: SwarmEntry) -> Result<Option<NodeId>, OperatorError> {
+        let mut join_attempts = match entry {
+            SwarmEntry::Join => JoinAttempts::of(&self.document, &self.paths.document)?,
+            SwarmEntry::As(_) | SwarmEntry::ForceNewCluster(_) | SwarmEntry::Init | SwarmEntry::NoSwarm => None,
+        };
+        let (expected, time_limit) = match entry {
+            SwarmEntry::As(node) | SwarmEntry::ForceNewCluster(node) => (Some(node), RETURN_TIMEOUT),
+            SwarmEntry::Init => (None, RETURN_TIMEOUT),
+            SwarmEntry::Join => (None, JOIN_TIMEOUT),
+            SwarmEntry::NoSwarm => return Ok(None),
+        };
+        let begun = Instant::now();
+        let mut last_message = String::new();
+        let mut reported = None;
+        let node = loop {
+            let part = self.part().await?;
+            // The managers keep a report for two minutes.
+            if let SwarmMembership::Pending(why) = &part
+                && !why.is_empty()
+                && expected.is_some()
+                && begun.elapsed() > RETURN_TIMEOUT / 2
+                && reported.is_none_or(|at: Instant| at.elapsed() > REPORT_EVERY)
+            {
+                self.send_report(BootReport::DockerFails(why.clone())).await;
+                reported = Some(Instant::now());
+            }
+            let progress = match part {
+                SwarmMembership::Active { node, .. } => break node,
+                SwarmMembership::None if expected.is_some() => {
+                    return Err(OperatorError::new(codes::NOT_IN_SWARM, "Docker has lost its Swarm state"));
+                }
+                SwarmMembership::None => match &mut join_attempts {
+                    Some(join_attempts) => self.request_join(join_attempts).await?,
+                    None => "this machine has no join ticket".to_owned(),
+                },
+                SwarmMembership::Locked => return Err(locked()),
+                SwarmMembership::Pending(why) if why.is_empty() => "Docker is joining the Swarm".to_owned(),
+                SwarmMembership::Pending(why) => format!("Docker is joining the Swarm: {why}"),
+            };
+            if begun.elapsed() > time_limit {
+                return Err(OperatorError::new(
+                    codes::NOT_IN_SWARM,
+                    format!("this machine is not in the Swarm after {} s: {progress}", time_limit.as_secs()),
+                )
+                .with_help("run `kitc status` on a manager to see the reason"));
+            }
+            if last_message != progress && expected.is_none() {
+                self.steps.is("boot-swarm", progress.clone());
+                last_message = progress;
+            }
+            sleep(POLL_INTERVAL).await;
+        };
+        if let Some(expected) = expected.filter(|expected| *expected != node) {
+            self.stop_engine().await?;
+            return Err(self.refused(&BootRefusal::AnotherNode { record: expected, found: node }));
+        }
+        let (uid, address) = (self.document.uid.clone(), self.document.address.clone());
+        let discarded_by = self.document.new_node.then_some(self.document.generation);
+        let changed =
+            self.state_volume.write(&VolumeRecord { uid, address, node: Some(node.clone()), discarded_by })?;
+        let what = format!("this machine is node {node} of the Swarm");
+        if changed {
+            self.steps.did("boot-node", what)
+        } else {
+            self.steps.is("boot-node", what)
+        }
+        Ok(Some(node))
+    }
+
+    /// Sends the join ticket to the managers, and lets Docker join if one accepts it. Returns what the machine waits for.
+    async fn request_join(&mut self, join_attempts: &mut JoinAttempts) -> Result<String, OperatorError> {
+        let welcome = match join_attempts.request_join().await {
+            JoinOutcome::Granted(welcome) => welcome,
+            JoinOutcome::Secrets(_) | JoinOutcome::NotYet => {
+                return Ok(format!("waiting for a manager to accept the join ticket; {}", join_attempts.last_reply));
+            }
+            JoinOutcome::Never(why) => {
+                return Err(OperatorError::new(
+                    codes::TICKET_REFUSED,
+                    format!("the managers refused the join ticket: {why}"),
+                )
+                .with_help("run `kitc status` on a manager to see if the machine is replaced"));
+            }
+        };
+        // Docker continues to join, even after a timeout of this request.
+        Ok(match self.engine.join_swarm(&welcome.token, &welcome.managers, welcome.ip).await {
+            Ok(()) => {
+                self.steps.did(
+                    "boot-swarm",
+                    format!("a manager accepted the join ticket; joining the Swarm at {}", welcome.ip),
+                );
+                "Docker is joining the Swarm".to_owned()
+            }
+            Err(error) => format!("Docker cannot join the Swarm: {error}"),
+        })
+    }
+
+    /// Returns the machine's role in the Swarm. Repeats the request if Docker does not answer, with longer and longer timeouts: Docker finishes all of
+    /// them.
+    async fn part(&self) -> Result<SwarmMembership, OperatorError> {
+        let begun = Instant::now();
+        let mut time_limit = PART_TIMEOUT;
+        loop {
+            match self.engine.part(time_limit).await {
+                Ok(part) => return Ok(part),
+                Err(error @ EngineError::Refused(_)) => return Err(silent(&error)),
+                Err(error) if begun.elapsed() > ENGINE_TIMEOUT => return Err(silent(&error)),
+                // A refused connection takes no time.
+                Err(_) => {
+                    sleep(POLL_INTERVAL).await;
+                    time_limit = (time_limit * 2).min(ENGINE_TIMEOUT);
+                }
+            }
+        }
+    }
+}
+
+fn locked() -> OperatorError {
+    let why = "the Swarm is locked (autolock), and this manager needs its key to start";
+    OperatorError::new(codes::NOT_IN_SWARM, why).with_help(
+        "run `docker swarm unlock-key` on a running manager, then `docker swarm unlock` here. Do not disable autolock before all managers \
+         are unlocked: that deletes the key",
+    )
+}
+
+fn silent(error: &EngineError) -> OperatorError {
+    OperatorError::new(codes::ENGINE_NOT_STARTED, format!("cannot read the Swarm state of Docker: {error}"))
+}
+
+/// Returns the service that boots a machine with systemd.
+fn boot_service(paths: &BootPaths) -> Service {
+    let word = |path: &std::path::Path| path.display().to_string();
+    let user_data = paths.document.with_file_name(USER_DATA);
+    let command = if user_data.exists() {
+        vec!["/bin/sh".to_owned(), word(&user_data)]
+    } else {
+        vec![word(&paths.program), "boot".to_owned(), word(&paths.document)]
+    };
+    Service { name: BOOT, description: "Kit boots this machine", command }
+}
+
+/// Returns the service of the controller.
+fn controller(program: &std::path::Path) -> Service {
+    let program = program.display().to_string();
+    Service {
+        name: CONTROLLER,
+        description: "Kit keeps this cluster as its file says",
+        command: [&program, "apply", "--watch", "--listen", CONTROLLER_LISTENS].map(str::to_owned).to_vec(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+    use std::sync::Arc;
+
+    use tokio::sync::Mutex;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn interrupt_waits_only_for_critical_steps() {
+        assert_eq!(until_interrupted(ready(1), pending(), pending()).await, Some(1));
+        assert_eq!(until_interrupted(pending::<u8>(), ready(()), ready(())).await, None);
+        let begun = Instant::now();
+        let in_the_middle = Arc::new(Mutex::new(0));
+        let work = async {
+            let mut made = in_the_middle.lock().await;
+            sleep(Duration::from_secs(20)).await;
+            *made = 1;
+            drop(made);
+            pending::<u8>().await
+        };
+        let interrupted = sleep(Duration::from_secs(1));
+        let whole = async { drop(in_the_middle.lock().await) };
+        assert_eq!(until_interrupted(work, interrupted, whole).await, None);
+        assert_eq!((*in_the_middle.lock().await, begun.elapsed().as_secs()), (1, 20));
+        // If the work is never complete, there is no wait for it.
+        assert_eq!(until_interrupted(pending::<u8>(), ready(()), pending()).await, None);
+        assert_eq!(begun.elapsed().as_secs(), 20 + FINISH_TIMEOUT.as_secs());
+    }
+}

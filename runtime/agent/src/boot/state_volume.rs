@@ -1,0 +1,159 @@
+//! Docker's data directory: checks if a volume is mounted there, and to which member it belongs.
+
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fs, io};
+
+use kit_model::BootDocument;
+use kit_planner::{Found, FoundRecord, FoundSwarm, VolumeRecord};
+use kit_swarm::node_on_disk;
+use kit_system::mounts::is_mounted;
+use kit_system::{OperatorError, atomic_file, codes};
+
+/// File on a volume with its member.
+pub(super) const RECORD: &str = "kit/volume.json";
+
+/// Maximum size of this file, in bytes. It has three names.
+const MAX_RECORD_BYTES: usize = 16 << 10;
+
+/// Names that an empty volume may have: that of a new file system, and Kit's own.
+const NOTHING: [&str; 2] = ["lost+found", "kit"];
+
+pub(super) struct StateVolume {
+    state: PathBuf,
+}
+
+impl StateVolume {
+    pub(super) fn at(state: &Path) -> Self {
+        Self { state: state.to_owned() }
+    }
+
+    /// Returns the state of the directory.
+    pub(super) fn observe(&self) -> Result<Found, OperatorError> {
+        let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
+        let mounted = is_mounted(&self.state).map_err(|error| unreadable(error.to_string()))?;
+        let other = self.other().map_err(|error| unreadable(format!("{}: {error}", self.state.display())))?;
+        let record = match self.record() {
+            Ok(None) => FoundRecord::None,
+            Ok(Some(record)) => FoundRecord::Valid(record),
+            Err(error) => FoundRecord::Unreadable(format!("{}: {error}", self.state.join(RECORD).display())),
+        };
+        let swarm = match node_on_disk(&self.state) {
+            Ok(None) => FoundSwarm::None,
+            Ok(Some(found)) => FoundSwarm::Node {
+                raft_lost: found.is_manager && !found.has_raft,
+                node: found.node,
+                expires_s: found.expires_s,
+            },
+            Err(error) => FoundSwarm::Unreadable(error.to_string()),
+        };
+        let now_s = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        Ok(Found { mounted, record, other, swarm, now_s })
+    }
+
+    /// True if the volume belongs to the machine with this boot document.
+    pub(super) fn belongs_to(&self, document: &BootDocument) -> bool {
+        let is_own = |record: VolumeRecord| record.uid == document.uid && record.address == document.address;
+        self.record().is_ok_and(|record| record.is_some_and(is_own))
+    }
+
+    /// Writes the volume's member. Returns false if it is up to date.
+    pub(super) fn write(&self, record: &VolumeRecord) -> Result<bool, OperatorError> {
+        let path = self.state.join(RECORD);
+        let failed =
+            |error: io::Error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()));
+        if self.record().map_err(failed)?.as_ref() == Some(record) {
+            return Ok(false);
+        }
+        let bytes = serde_json::to_vec(record).map_err(|error| failed(error.into()))?;
+        let made = path.parent().map_or(Ok(()), fs::create_dir_all);
+        made.and_then(|()| atomic_file::replace(&path, &bytes)).map_err(failed)?;
+        Ok(true)
+    }
+
+    /// Deletes the Swarm state of a removed node, and then writes `record`. All other data stays. May be interrupted and repeated.
+    pub(super) fn discard_swarm(&self, record: &VolumeRecord) -> Result<(), OperatorError> {
+        let swarm = self.state.join("swarm");
+        match fs::remove_dir_all(&swarm) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", swarm.display())))
+            }
+            _ => self.write(record).map(|_| ()),
+        }
+    }
+
+    pub(super) fn display_name(&self, document: &BootDocument) -> String {
+        let state = self.state.display();
+        if document.has_volume {
+            format!("the volume is mounted at {state}")
+        } else {
+            format!("this member has no volume; {state} is on the root disk")
+        }
+    }
+
+    fn record(&self) -> io::Result<Option<VolumeRecord>> {
+        let bytes = atomic_file::read_limited(&self.state.join(RECORD), MAX_RECORD_BYTES)?;
+        bytes.map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from)).transpose()
+    }
+
+    /// Returns the first other name in the directory.
+    fn other(&self) -> io::Result<Option<String>> {
+        let entries = match fs::read_dir(&self.state) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let mut names = entries.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+        names.sort();
+        let other = names.into_iter().find(|name| !NOTHING.iter().any(|nothing| name == *nothing));
+        Ok(other.map(|name| name.display().to_string()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::Generation;
+
+    use super::*;
+
+    #[test]
+    fn volume_record_names_its_member() {
+        let directory = tempfile::tempdir().unwrap();
+        let state_volume = StateVolume::at(directory.path());
+        let empty = state_volume.observe().unwrap();
+        assert_eq!((&empty.record, &empty.other, empty.mounted), (&FoundRecord::None, &None, false));
+        fs::create_dir(directory.path().join("lost+found")).unwrap();
+        let (uid, address) = ("u".into(), "managers.m1".into());
+        let record = VolumeRecord { uid, address, node: None, discarded_by: None };
+        assert!(state_volume.write(&record).unwrap());
+        assert!(!state_volume.write(&record).unwrap());
+        let found = state_volume.observe().unwrap();
+        assert_eq!((found.record, found.other), (FoundRecord::Valid(record.clone()), None));
+        assert!(state_volume.write(&VolumeRecord { node: Some("n".into()), ..record }).unwrap());
+        fs::write(directory.path().join("a file"), "x").unwrap();
+        assert_eq!(state_volume.observe().unwrap().other.as_deref(), Some("a file"));
+        fs::write(directory.path().join(RECORD), "{").unwrap();
+        assert!(matches!(state_volume.observe().unwrap().record, FoundRecord::Unreadable(_)));
+    }
+
+    #[test]
+    fn removed_node_loses_only_its_swarm_state() {
+        let directory = tempfile::tempdir().unwrap();
+        let state_volume = StateVolume::at(directory.path());
+        let kept = ["volumes/db/_data/rows", "image/layer", "kit/members/managers.m1/key"];
+        let gone = ["swarm/certificates/swarm-node.crt", "swarm/raft/wal"];
+        for file in kept.iter().chain(&gone) {
+            let path = directory.path().join(file);
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::write(path, "x").unwrap();
+        }
+        let (uid, address) = ("u".into(), "managers.m1".into());
+        let record = VolumeRecord { uid, address, node: None, discarded_by: Some(Generation(7)) };
+        for _ in 0..2 {
+            state_volume.discard_swarm(&record).unwrap();
+            assert!(kept.iter().all(|file| directory.path().join(file).exists()));
+            assert!(!gone.iter().any(|file| directory.path().join(file).exists()));
+            assert_eq!(state_volume.observe().unwrap().record, FoundRecord::Valid(record.clone()));
+        }
+    }
+}

@@ -1,0 +1,59 @@
+//! Events for the steps of a boot.
+
+use kit_model::{Address, Level, Report};
+use kit_system::OperatorError;
+use kit_system::clock::{Clock as _, SystemClock};
+use kit_system::event_log::{EventRecord, EventSink, report};
+
+pub(super) struct Steps<'a> {
+    address: Address,
+    events: &'a dyn EventSink,
+    changed: usize,
+}
+
+impl<'a> Steps<'a> {
+    pub(super) fn new(address: &Address, events: &'a dyn EventSink) -> Self {
+        Self { address: address.clone(), events, changed: 0 }
+    }
+
+    /// Reports a step that had nothing to change.
+    pub(super) fn is(&self, kind: &str, what: String) {
+        self.emit(report(Level::Info, kind, what), None);
+    }
+
+    /// Reports a step that changed something.
+    pub(super) fn did(&mut self, kind: &str, what: String) {
+        self.changed += 1;
+        self.is(kind, what);
+    }
+
+    /// Reports a warning.
+    pub(super) fn warn(&self, kind: &str, what: String) {
+        self.emit(report(Level::Warn, kind, what), None);
+    }
+
+    pub(super) const fn changed(&self) -> usize {
+        self.changed
+    }
+
+    pub(super) fn end(&self, changed: usize) {
+        let what = if changed == 0 { "booted; nothing to change" } else { "booted" };
+        self.is("booted", what.to_owned());
+    }
+
+    pub(super) fn failed(&self, error: &OperatorError) {
+        // With the help text, because the log of this machine may be the only source.
+        let mut what = error.in_one_line();
+        if let Some(help) = &error.help {
+            what.push_str("; ");
+            what.push_str(help);
+        }
+        self.emit(report(Level::Error, "boot-failed", what), Some(error.code));
+    }
+
+    fn emit(&self, report: Report, code: Option<&str>) {
+        let mut record = EventRecord::new(SystemClock.now().wall_ms, Some(self.address.clone()), report);
+        record.code = code.map(str::to_owned);
+        self.events.event(&record);
+    }
+}

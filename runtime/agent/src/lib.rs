@@ -1,0 +1,24 @@
+//! The agent on each machine of a cluster: it mounts the member's volume, starts Docker, joins the Swarm, and keeps services running.
+//!
+//! [`boot_machine`] is `kitc boot`. It needs root, and changes the machine that it runs on. Each step can be repeated, so a boot that was
+//! interrupted is completed by the next one.
+//!
+//! ```
+//! let directory = tempfile::tempdir()?;
+//! let paths = kit_agent::BootPaths::in_directory(directory.path());
+//! // A machine that has never booted has no error to report.
+//! assert_eq!(kit_agent::last_boot_error(&paths), None);
+//! # Ok::<(), std::io::Error>(())
+//! ```
+
+mod boot;
+#[cfg(test)]
+#[path = "../../join/tests/support/certificates.rs"]
+mod certificates;
+mod services;
+
+pub use boot::{
+    BootPaths, Booted, HOST_RECORD, Installation, boot_machine, last_boot_error, manager_state, report_rebalance,
+    run_service,
+};
+pub use services::{SERVICES_SOCKET, Supervision, engine_of_this_machine, supervise};

@@ -1,0 +1,149 @@
+//! The service supervisor: the first process of a machine without systemd. It boots the machine, and supervises Docker and the controller.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::{DirBuilderExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit_model::Address;
+use kit_system::event_log::EventSink;
+use kit_system::{OperatorError, codes};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::Mutex;
+use tokio::time::timeout;
+
+use super::restarting::{RestartUntil, ServiceEvents, SupervisedService};
+use super::supervised::{Answer, Request, read_line, write_line};
+use super::{ENGINE, as_privileged};
+
+/// Name of the boot as a service. It ends once it succeeded.
+const BOOT: &str = "boot";
+
+/// Timeout for reading a request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Configuration of the supervisor.
+pub struct Supervision {
+    /// Path of the socket for requests.
+    pub socket: PathBuf,
+    /// Docker's command. The boot starts it.
+    pub engine: Vec<String>,
+    /// The command that boots the machine.
+    pub boot: Vec<String>,
+    /// The member of the machine, if it is known.
+    pub address: Option<Address>,
+    /// Receiver of events.
+    pub events: Arc<dyn EventSink>,
+}
+
+/// Boots the machine and supervises its services until `end`. Then stops them, Docker last.
+///
+/// # Errors
+/// If the socket cannot be created.
+pub async fn supervise(supervision: Supervision, end: impl Future<Output = ()>) -> Result<(), OperatorError> {
+    let Supervision { socket, engine, boot, address, events } = supervision;
+    let reporter = ServiceEvents { events, address };
+    for why in as_privileged::make_writable() {
+        reporter.warn("service-ground", why);
+    }
+    let listener = listen(&socket).map_err(|error| {
+        let why = format!("cannot create the socket of the service supervisor: {}: {error}", socket.display());
+        OperatorError::new(codes::ENGINE_NOT_STARTED, why)
+    })?;
+    let table = Table {
+        commands: BTreeMap::from([(ENGINE.to_owned(), engine)]),
+        services: BTreeMap::new(),
+        reporter: reporter.clone(),
+    };
+    let table = Arc::new(Mutex::new(table));
+    let booting = SupervisedService::start(BOOT, boot, RestartUntil::Succeeded, reporter);
+    let asked = {
+        let table = Arc::clone(&table);
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                tokio::spawn(answer(stream, Arc::clone(&table)));
+            }
+        })
+    };
+    end.await;
+    booting.stop().await;
+    asked.abort();
+    table.lock().await.stop_all().await;
+    // The next boot creates it again.
+    let _ = fs::remove_file(&socket);
+    Ok(())
+}
+
+/// Creates a socket that only root can use.
+fn listen(socket: &Path) -> std::io::Result<UnixListener> {
+    if let Some(directory) = socket.parent() {
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    }
+    match fs::remove_file(socket) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let listener = UnixListener::bind(socket)?;
+    fs::set_permissions(socket, fs::Permissions::from_mode(0o600))?;
+    Ok(listener)
+}
+
+async fn answer(mut stream: UnixStream, table: Arc<Mutex<Table>>) {
+    let Ok(Ok(request)) = timeout(REQUEST_TIMEOUT, read_line::<Request>(&mut stream)).await else { return };
+    let answer = table.lock().await.execute(request).await;
+    // The client may be gone.
+    let _ = write_line(&mut stream, &answer).await;
+}
+
+/// The services of the machine: their commands, and those that run.
+struct Table {
+    commands: BTreeMap<String, Vec<String>>,
+    services: BTreeMap<String, SupervisedService>,
+    reporter: ServiceEvents,
+}
+
+impl Table {
+    async fn execute(&mut self, request: Request) -> Answer {
+        match request {
+            Request::Start { service } => match self.commands.get(&service).cloned() {
+                Some(command) => Answer::Done { changed: self.keep(service, command).await },
+                None => Answer::Failed { why: format!("no service {service} on this machine") },
+            },
+            Request::Stop { service } => {
+                let services = self.services.remove(&service);
+                let changed = services.is_some();
+                if let Some(services) = services {
+                    services.stop().await;
+                }
+                Answer::Done { changed }
+            }
+            Request::Keep { service, command } => Answer::Done { changed: self.keep(service, command).await },
+        }
+    }
+
+    async fn keep(&mut self, service: String, command: Vec<String>) -> bool {
+        match self.services.remove(&service) {
+            Some(services) if services.is(&command) => {
+                self.services.insert(service, services);
+                return false;
+            }
+            Some(other) => other.stop().await,
+            None => {}
+        }
+        let services =
+            SupervisedService::start(&service, command.clone(), RestartUntil::Stopped, self.reporter.clone());
+        self.commands.insert(service.clone(), command);
+        self.services.insert(service, services);
+        true
+    }
+
+    /// Stops all services, Docker last, because the others use it.
+    async fn stop_all(&mut self) {
+        let engine = self.services.remove(ENGINE);
+        for services in std::mem::take(&mut self.services).into_values().chain(engine) {
+            services.stop().await;
+        }
+    }
+}

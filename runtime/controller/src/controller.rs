@@ -1,0 +1,726 @@
+//! The controller of one member. It passes events to the reconciler and executes the effects, while its machine runs. Errors and panics do not
+//! end it.
+//!
+//! Each request is sent once. After a timeout, its result is unknown.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use kit_graph::Graph;
+use kit_model::{
+    Action, Address, Authority, BootId, Call, ClusterClaim, ClusterState, ClusterUid, CommitResult, ControllerIdentity,
+    Effect, EffectId, Event, Host, HostState, Inventory, LeaderDetector, Leadership, Level, MachineRequest, Now,
+    Observation, Outcome, Policy, Provider, Report, RevisionId, Spec, StateError, StateStore, StateVersion, StoreError,
+    SwarmControl, SwarmView, Versioned,
+};
+use kit_planner::{LeaseGuard, Reconciler};
+use kit_swarm::failpoints::{Point, fail_point};
+use kit_system::clock::Clock;
+use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
+use tokio::sync::{Semaphore, watch};
+use tokio::task::{Id, JoinError, JoinSet};
+use tokio::time::{sleep, timeout};
+use tracing::{Instrument as _, debug, info_span};
+
+use crate::hook;
+use crate::hook::Hooks;
+use crate::request_log::logged;
+use crate::state_directory::StateDirectory;
+use crate::status_file::{MemoryFile, StatusFile};
+
+/// Interval for checking the machine and the time while there is nothing to do. Shorter than all times of a policy.
+const POLL_INTERVAL: Duration = Duration::from_millis(1000);
+
+/// Pause before a restart after a panic: the first one, and the maximum. Doubled with each panic.
+const RESTART_AFTER: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// The controller of one member.
+pub struct Controller {
+    /// The member on whose machine it runs.
+    pub member: Address,
+    /// Access to the provider, the Swarm and its machine.
+    pub context: Context,
+    /// The directory for its files.
+    pub state: Arc<StateDirectory>,
+    /// Timeouts and limits.
+    pub policy: Policy,
+    /// Receiver of its events, in addition to the log in its directory.
+    pub events: Arc<dyn EventSink>,
+    /// Permission to run autoscaling hooks.
+    pub hooks: Hooks,
+}
+
+/// Reason why a controller ended.
+#[derive(Debug)]
+pub enum ControllerExit {
+    /// Stopped by its process.
+    Stopped,
+    /// Another process on this machine runs the member's controller.
+    AlreadyRunning,
+}
+
+/// Behavior of a controller if another process runs its member's controller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum IfRunning {
+    /// Exit.
+    Exit,
+    /// Wait until the other process ends, then take over.
+    Wait,
+}
+
+/// Reason why the work of one boot ended.
+enum BootEnd {
+    Stopped,
+    MachineGone,
+}
+
+impl Controller {
+    /// Runs until `stop` is set. Continues after errors.
+    ///
+    /// # Errors
+    /// If its lock file cannot be opened.
+    pub async fn run(self, if_running: IfRunning, mut stop: watch::Receiver<bool>) -> io::Result<ControllerExit> {
+        let _lock = loop {
+            match self.state.lock()? {
+                Some(lock) => break lock,
+                None if if_running == IfRunning::Exit => return Ok(ControllerExit::AlreadyRunning),
+                None if pause(POLL_INTERVAL, &mut stop).await.is_break() => return Ok(ControllerExit::Stopped),
+                None => {}
+            }
+        };
+        let controller = Arc::new(self);
+        let log = Arc::new(EventLog::in_directory(controller.state.path()));
+        let mut restart_after = RESTART_AFTER.0;
+        // A machine that never ran is not reported as down.
+        let mut reported_down = true;
+        loop {
+            let boot_id = match controller.machine().await {
+                HostState::Running(boot_id) => boot_id,
+                HostState::Frozen => {
+                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
+                        return Ok(ControllerExit::Stopped);
+                    }
+                    continue;
+                }
+                HostState::Down(why) => {
+                    if !reported_down {
+                        reported_down = true;
+                        controller.emit(&log, report(Level::Info, "machine-down", format!("machine is down: {why}")));
+                    }
+                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
+                        return Ok(ControllerExit::Stopped);
+                    }
+                    continue;
+                }
+            };
+            reported_down = false;
+            controller.emit(&log, report(Level::Info, "started", "machine is running"));
+            // In a task of its own, so that a panic ends the work of this boot and not the process.
+            let span = info_span!("controller", member = controller.member.as_str());
+            let work = Arc::clone(&controller).work(boot_id, Arc::clone(&log), stop.clone());
+            let work = tokio::spawn(work.instrument(span));
+            match work.await {
+                Ok(BootEnd::Stopped) => return Ok(ControllerExit::Stopped),
+                Ok(BootEnd::MachineGone) => restart_after = RESTART_AFTER.0,
+                Err(error) => {
+                    let message = format!(
+                        "the controller crashed because of a bug in kitc ({}); restarting in {} s",
+                        panic_message(error),
+                        restart_after.as_secs()
+                    );
+                    controller.emit(&log, report(Level::Error, "restart", message));
+                    if pause(restart_after, &mut stop).await.is_break() {
+                        return Ok(ControllerExit::Stopped);
+                    }
+                    restart_after = (restart_after * 2).min(RESTART_AFTER.1);
+                }
+            }
+        }
+    }
+
+    /// Returns the state of the machine. After a timeout, it counts as frozen: the controller then waits, and keeps its state.
+    async fn machine(&self) -> HostState {
+        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        timeout(time_limit, self.context.host.state()).await.unwrap_or(HostState::Frozen)
+    }
+
+    /// The work of one boot of the machine, with a reconciler of its own.
+    async fn work(self: Arc<Self>, boot_id: BootId, log: Arc<EventLog>, mut stop: watch::Receiver<bool>) -> BootEnd {
+        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        // After a timeout, the cluster's ID comes from the cluster state.
+        let document = timeout(time_limit, self.context.host.boot_document()).await.unwrap_or_default();
+        // The cache may be that of an earlier cluster with the same name.
+        let ours = |uid: &ClusterUid| document.as_ref().is_none_or(|document| document.uid == *uid);
+        let is_restorable = |cluster_state: &ClusterState| {
+            document.as_ref().is_none_or(|document| kit_planner::may_restore(document, cluster_state))
+        };
+        let cached = self
+            .state
+            .cached_state()
+            .filter(|cluster_state| ours(&cluster_state.value.uid) && is_restorable(&cluster_state.value));
+        let uid = document
+            .as_ref()
+            .map(|document| &document.uid)
+            .or(cached.as_ref().map(|cluster_state| &cluster_state.value.uid))
+            .cloned();
+        let executor =
+            Arc::new(Executor::new(self.context.clone(), Arc::clone(&self.state), self.policy.clone(), uid.clone()));
+        let identity = ControllerIdentity { member: self.member.clone(), boot_id: boot_id.clone(), uid };
+        let mut reconciler = Reconciler::new(identity, self.policy.clone());
+        if let Some(document) = document.filter(|document| document.seed) {
+            reconciler = reconciler.with_first_revision(document.revision);
+        }
+        if let Some(cluster_state) = cached
+            && let Ok(spec) = executor.cached_spec(&cluster_state.value.revision).await
+        {
+            reconciler.restore(cluster_state, spec, self.context.clock.now());
+        }
+        let mut status_file = StatusFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
+        let mut memory = MemoryFile::new(Arc::clone(&self.state), self.member.clone(), boot_id.clone());
+        let mut effects_running = RunningEffects::default();
+        let mut wake_ms = None;
+        let mut next = Some(Event::Tick);
+        loop {
+            let event = match next.take() {
+                Some(event) => Some(event),
+                None => {
+                    let now = self.context.clock.now();
+                    let until_wake = wake_ms.map(|due: u64| Duration::from_millis(due.saturating_sub(now.boot_ms)));
+                    let nap = until_wake.map_or(POLL_INTERVAL, |left| left.min(POLL_INTERVAL));
+                    tokio::select! {
+                        biased;
+                        () = stopped(&mut stop) => return BootEnd::Stopped,
+                        Some(event) = effects_running.next() => Some(event),
+                        () = sleep(nap) => {
+                            let due = wake_ms.is_some_and(|due| due <= self.context.clock.now().boot_ms);
+                            due.then(|| {
+                                wake_ms = None;
+                                Event::Tick
+                            })
+                        }
+                    }
+                }
+            };
+            match self.machine().await {
+                HostState::Running(current) if current == boot_id => {}
+                HostState::Running(_) | HostState::Down(_) => {
+                    executor.publish(kit_planner::LeaseGuard::closed());
+                    return BootEnd::MachineGone;
+                }
+                HostState::Frozen => {
+                    // The controller of a frozen machine does nothing. It handles the event later.
+                    next = event;
+                    if pause(POLL_INTERVAL, &mut stop).await.is_break() {
+                        return BootEnd::Stopped;
+                    }
+                    continue;
+                }
+            }
+            let Some(event) = event else {
+                // Writes the status that was skipped because the last one was recent.
+                status_file.show(&reconciler, self.context.clock.now());
+                continue;
+            };
+            let reconcile = info_span!("reconcile", trigger = trigger(&event));
+            let effects = reconcile.in_scope(|| reconciler.handle(event, self.context.clock.now()));
+            reconcile.in_scope(|| debug!(effects = effects.len(), "reconciled"));
+            // Before any effect starts, because this gate admits the requests.
+            executor.publish(reconciler.lease_guard());
+            for effect in effects {
+                match effect {
+                    Effect::Report(report) => self.emit(&log, report),
+                    Effect::WakeAt { boot_ms } => wake_ms = Some(boot_ms),
+                    effect => reconcile.in_scope(|| effects_running.begin(&executor, self.hooks, effect)),
+                }
+            }
+            let now = self.context.clock.now();
+            status_file.show(&reconciler, now);
+            memory.show(&reconciler, now);
+        }
+    }
+
+    fn emit(&self, log: &EventLog, report: Report) {
+        let report = Report { message: self.context.provider.wording().translate(&report.message), ..report };
+        let record = EventRecord::new(self.context.clock.now().wall_ms, Some(self.member.clone()), report);
+        if record.report.level > Level::Debug {
+            log.event(&record);
+        }
+        self.events.event(&record);
+    }
+}
+
+/// Running effects, each in a task.
+#[derive(Default)]
+struct RunningEffects {
+    tasks: JoinSet<Event>,
+    /// The event for the reconciler if a task panics: the result is unknown.
+    on_panic: BTreeMap<String, Event>,
+}
+
+impl RunningEffects {
+    fn begin(&mut self, executor: &Arc<Executor>, hooks: Hooks, effect: Effect) {
+        let executor = Arc::clone(executor);
+        let died = || "kitc crashed because of a bug".to_owned();
+        let (task, on_panic) = match effect {
+            Effect::Observe { id, full, tasks } => {
+                let begun = executor.now();
+                (
+                    self.tasks.spawn(async move { executor.observe(id, full, tasks).await }),
+                    Event::Observed(id, Box::new(Executor::failed_observation(begun, full, &died()))),
+                )
+            }
+            Effect::LoadRevision { id, revision } => {
+                let failed = Event::Revision(id, revision.clone(), Err(died()));
+                (self.tasks.spawn(async move { executor.load(id, revision).await }), failed)
+            }
+            Effect::CreateState { id, cluster_state, revision } => (
+                self.tasks.spawn(async move { executor.create_state(id, &cluster_state, &revision).await }),
+                Event::Committed(id, CommitResult::Unknown(died())),
+            ),
+            Effect::CommitState { id, base, cluster_state } => (
+                self.tasks.spawn(async move { executor.commit(id, base, &cluster_state).await }),
+                Event::Committed(id, CommitResult::Unknown(died())),
+            ),
+            Effect::Mutate(call) => {
+                let failed = Event::Called(call.id, Outcome::Unknown(died()));
+                (self.tasks.spawn(async move { executor.send(call).await }.in_current_span()), failed)
+            }
+            Effect::StopLocalEngine { id } => {
+                (self.tasks.spawn(async move { executor.stop_engine(id).await }), Event::EngineStopped(id, Err(died())))
+            }
+            Effect::StartLocalEngine { id } => (
+                self.tasks.spawn(async move { executor.start_engine(id).await }),
+                Event::EngineStarted(id, Err(died())),
+            ),
+            Effect::RunHook { id, run } => {
+                let limit = Duration::from_millis(kit_model::HOOK_TIMEOUT_MS);
+                let answer = async move {
+                    let value = match hooks {
+                        Hooks::Run => hook::run(&run, limit).await,
+                        Hooks::Refuse => Err(hook::REFUSED.to_owned()),
+                    };
+                    Event::HookAnswered(id, value)
+                };
+                (self.tasks.spawn(answer), Event::HookAnswered(id, Err(died())))
+            }
+            // The caller executes these at once.
+            Effect::Report(_) | Effect::WakeAt { .. } => return,
+        };
+        self.on_panic.insert(key(task.id()), on_panic);
+    }
+
+    /// Waits for the next result. None if no effect is running.
+    async fn next(&mut self) -> Option<Event> {
+        match self.tasks.join_next_with_id().await? {
+            Ok((id, event)) => {
+                self.on_panic.remove(&key(id));
+                Some(event)
+            }
+            Err(error) => self.on_panic.remove(&key(error.id())),
+        }
+    }
+}
+
+/// Returns the name of an event for the log.
+const fn trigger(event: &Event) -> &'static str {
+    match event {
+        Event::Tick => "tick",
+        Event::Observed(..) => "observed",
+        Event::Revision(..) => "revision",
+        Event::Committed(..) => "committed",
+        Event::Called(..) => "called",
+        Event::EngineStopped(..) => "engine-stopped",
+        Event::EngineStarted(..) => "engine-started",
+        Event::HookAnswered(..) => "hook",
+    }
+}
+
+fn key(id: Id) -> String {
+    id.to_string()
+}
+
+fn panic_message(error: JoinError) -> String {
+    match error.try_into_panic() {
+        Ok(cause) => cause
+            .downcast_ref::<&str>()
+            .map(|text| (*text).to_owned())
+            .or_else(|| cause.downcast_ref::<String>().cloned())
+            .unwrap_or_else(|| "panic without a message".to_owned()),
+        Err(error) => error.to_string(),
+    }
+}
+
+/// Returns when `stop` is set. Never returns if the sender is gone.
+pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
+    if stop.wait_for(|stop| *stop).await.is_err() {
+        std::future::pending::<()>().await;
+    }
+}
+
+async fn pause(how_long: Duration, stop: &mut watch::Receiver<bool>) -> std::ops::ControlFlow<()> {
+    tokio::select! {
+        biased;
+        () = stopped(stop) => std::ops::ControlFlow::Break(()),
+        () = sleep(how_long) => std::ops::ControlFlow::Continue(()),
+    }
+}
+
+/// Access of one controller to its cluster.
+#[derive(Clone)]
+pub struct Context {
+    /// The cluster's name.
+    pub cluster: String,
+    /// The provider.
+    pub provider: Arc<dyn Provider>,
+    /// Reports the Swarm leader, as the Docker Engine of this member sees it.
+    pub detector: Arc<dyn LeaderDetector>,
+    /// The Swarm, through the same engine.
+    pub swarm: Arc<dyn SwarmControl>,
+    /// The cluster state and its revisions, through the same engine.
+    pub store: Arc<dyn StateStore>,
+    /// The controller's machine.
+    pub host: Arc<dyn Host>,
+    /// The clock that leases are measured with.
+    pub clock: Arc<dyn Clock>,
+}
+
+/// Maximum number of simultaneous requests: within the limits of providers, and enough for a full batch during one lease.
+const MAX_CALLS: usize = 10;
+
+/// Executor of one controller.
+pub(crate) struct Executor {
+    context: Context,
+    state: Arc<StateDirectory>,
+    policy: Policy,
+    lease_guard: Mutex<LeaseGuard>,
+    calls: Semaphore,
+    /// IP addresses of members in all revisions that were read. Listings show who uses them.
+    ips: Mutex<BTreeSet<IpAddr>>,
+    /// Version of the cluster state in the cache.
+    cached: Mutex<Option<StateVersion>>,
+    /// The cluster's ID, once it is known.
+    uid: Mutex<Option<ClusterUid>>,
+}
+
+impl Executor {
+    pub(crate) fn new(context: Context, state: Arc<StateDirectory>, policy: Policy, uid: Option<ClusterUid>) -> Self {
+        Self {
+            context,
+            state,
+            policy,
+            lease_guard: Mutex::new(LeaseGuard::closed()),
+            calls: Semaphore::new(MAX_CALLS),
+            ips: Mutex::new(BTreeSet::new()),
+            cached: Mutex::new(None),
+            uid: Mutex::new(uid),
+        }
+    }
+
+    /// Replaces the lease guard that admits requests.
+    pub(crate) fn publish(&self, lease_guard: LeaseGuard) {
+        *self.lease_guard.lock().unwrap_or_else(PoisonError::into_inner) = lease_guard;
+    }
+
+    pub(crate) fn now(&self) -> Now {
+        self.context.clock.now()
+    }
+
+    /// Returns an observation in which every source failed.
+    pub(crate) fn failed_observation(begun: Now, full: bool, why: &str) -> Observation {
+        Observation {
+            begun,
+            leadership: Leadership::Unknown(why.to_owned()),
+            cluster_state: Err(StoreError::Unavailable(why.to_owned())),
+            state_unreadable: None,
+            inventory: full.then(|| Err(why.to_owned())),
+            swarm: full.then(|| Err(why.to_owned())),
+            boot_reports: Vec::new(),
+            cluster_claim: None,
+        }
+    }
+
+    fn time_limit(&self) -> Duration {
+        Duration::from_millis(self.policy.call_timeout_ms)
+    }
+
+    /// Observes the cluster. The cluster state is read before the machines are listed: otherwise, the listing could lack a machine that the state
+    /// already expects.
+    pub(crate) async fn observe(&self, id: EffectId, full: bool, tasks: bool) -> Event {
+        let begun = self.context.clock.now();
+        let time_limit = self.time_limit();
+        let leadership = timeout(time_limit, self.context.detector.observe())
+            .await
+            .unwrap_or_else(|_| Leadership::Unknown(timeout_message("Docker", time_limit)));
+        // Without a leader, the Swarm answers no request, and waiting for it would delay the next observation.
+        let leaderless = leadership.why_no_leader().map(str::to_owned);
+        let read = match &leaderless {
+            Some(why) => Err(StoreError::Unavailable(why.clone())),
+            None => timeout(time_limit, self.context.store.cluster_state())
+                .await
+                .unwrap_or_else(|_| Err(StoreError::Unavailable(timeout_message("the Swarm", time_limit)))),
+        };
+        let state_unreadable = match &read {
+            Err(StoreError::TooNew { format }) => Some(StateError::TooNew { format: *format }),
+            _ => None,
+        };
+        if let Ok(Some(cluster_state)) = &read {
+            self.remember(cluster_state);
+        }
+        let boot_reports = timeout(time_limit, self.context.host.boot_reports()).await.unwrap_or_default();
+        let mut observation = Observation {
+            begun,
+            leadership,
+            cluster_state: read.map(|state| state.map(|state| state.map(Arc::new))),
+            state_unreadable,
+            inventory: None,
+            swarm: None,
+            boot_reports,
+            cluster_claim: None,
+        };
+        if full {
+            let cluster_claim = self.cluster_claim().await;
+            let unclaimed = match &cluster_claim {
+                Ok(_) => format!("cluster {} does not exist", self.context.cluster),
+                Err(why) => format!("cannot check if cluster {} exists: {why}", self.context.cluster),
+            };
+            observation.cluster_claim = cluster_claim.ok().flatten();
+            let uid = match &observation.cluster_state {
+                Ok(Some(cluster_state)) => Some(cluster_state.value.uid.clone()),
+                _ => observation.cluster_claim.as_ref().map(|cluster_claim| cluster_claim.uid.clone()),
+            };
+            if uid.is_some() {
+                uid.clone_into(&mut self.uid.lock().unwrap_or_else(PoisonError::into_inner));
+            }
+            let (inventory, swarm) = tokio::join!(
+                async {
+                    match &uid {
+                        Some(uid) => self.list(uid).await,
+                        None => Err(unclaimed),
+                    }
+                },
+                async {
+                    match leaderless {
+                        Some(why) => Err(why),
+                        None => self.nodes(tasks).await,
+                    }
+                },
+            );
+            observation.inventory = Some(inventory);
+            observation.swarm = Some(swarm);
+        }
+        Event::Observed(id, Box::new(observation))
+    }
+
+    async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, String> {
+        let time_limit = self.time_limit();
+        match timeout(time_limit, self.context.provider.cluster_claim(&self.context.cluster)).await {
+            Ok(answer) => answer.map_err(|error| error.to_string()),
+            Err(_) => Err(timeout_message("the provider", time_limit)),
+        }
+    }
+
+    async fn list(&self, uid: &ClusterUid) -> Result<Arc<Inventory>, String> {
+        let ips: Vec<IpAddr> = self.ips.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect();
+        let time_limit = self.time_limit();
+        match timeout(time_limit, self.context.provider.list(uid, &ips)).await {
+            Ok(Ok(inventory)) => Ok(Arc::new(inventory)),
+            Ok(Err(error)) => Err(error.to_string()),
+            Err(_) => Err(timeout_message("the provider", time_limit)),
+        }
+    }
+
+    async fn nodes(&self, with_tasks: bool) -> Result<Arc<SwarmView>, String> {
+        let (time_limit, swarm) = (self.time_limit(), &self.context.swarm);
+        timeout(time_limit, if with_tasks { swarm.nodes_with_tasks() } else { swarm.nodes() })
+            .await
+            .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
+            .map(Arc::new)
+    }
+
+    /// Caches each version of the cluster state once, for quorum recovery.
+    fn remember(&self, cluster_state: &Versioned<ClusterState>) {
+        let mut cached = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        // After an error, the next observation tries again.
+        if *cached != Some(cluster_state.version) && self.state.cache_state(cluster_state).is_ok() {
+            *cached = Some(cluster_state.version);
+        }
+    }
+
+    /// Reads a revision from the cache or the Swarm.
+    pub(crate) async fn load(&self, id: EffectId, revision: RevisionId) -> Event {
+        let loaded = self.spec(&revision).await;
+        Event::Revision(id, revision, loaded)
+    }
+
+    async fn spec(&self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
+        if let Ok(spec) = self.cached_spec(revision).await {
+            return Ok(spec);
+        }
+        let time_limit = self.time_limit();
+        let bytes = timeout(time_limit, self.context.store.revision(revision))
+            .await
+            .map_err(|_| timeout_message("the Swarm", time_limit))?
+            .map_err(|error| error.to_string())?;
+        let spec = spec_of(&bytes, revision)?;
+        // After an error, it is read again after a restart.
+        let _ = self.state.revisions().put_revision(revision, &bytes).await;
+        if let Some(cluster_state) = self.state.cached_state() {
+            let named: Vec<RevisionId> = cluster_state.value.revisions().cloned().collect();
+            // After an error, the next revision tries again.
+            let _ = self.state.revisions().prune_unnamed(&named);
+        }
+        Ok(self.track_member_ips(spec))
+    }
+
+    /// Returns the specification of a revision in the cache.
+    pub(crate) async fn cached_spec(&self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
+        let bytes = self.state.revisions().revision(revision).await.map_err(|error| error.to_string())?;
+        Ok(self.track_member_ips(spec_of(&bytes, revision)?))
+    }
+
+    fn track_member_ips(&self, spec: Spec) -> Arc<Spec> {
+        let ips = spec.members.values().filter_map(|member| member.ip);
+        self.ips.lock().unwrap_or_else(PoisonError::into_inner).extend(ips);
+        Arc::new(spec)
+    }
+
+    /// Writes the first revision, which is in the machine's boot files, and then the first cluster state.
+    pub(crate) async fn create_state(
+        &self,
+        id: EffectId,
+        cluster_state: &ClusterState,
+        revision: &RevisionId,
+    ) -> Event {
+        fail_point(Point::FirstStateToWrite, "");
+        let write = async {
+            match self.state.revisions().revision(revision).await {
+                Ok(bytes) => match self.context.store.put_revision(revision, &bytes).await {
+                    Ok(()) => {
+                        fail_point(Point::FirstRevisionPut, "");
+                        self.context.store.create_state(cluster_state).await
+                    }
+                    Err(error) => CommitResult::Unknown(format!("cannot store the revision: {error}")),
+                },
+                Err(error) => CommitResult::Unknown(format!("the first revision is missing on this machine: {error}")),
+            }
+        };
+        Event::Committed(id, self.committed(write).await)
+    }
+
+    /// Replaces the cluster state.
+    pub(crate) async fn commit(&self, id: EffectId, base: StateVersion, cluster_state: &ClusterState) -> Event {
+        fail_point(Point::StateToWrite, cluster_state.lease.word());
+        let result = self.committed(self.context.store.update_state(base, cluster_state)).await;
+        fail_point(Point::StateConfirmed, cluster_state.lease.word());
+        Event::Committed(id, result)
+    }
+
+    async fn committed(&self, write: impl Future<Output = CommitResult>) -> CommitResult {
+        let time_limit = self.time_limit();
+        timeout(time_limit, write)
+            .await
+            .unwrap_or_else(|_| CommitResult::Unknown(timeout_message("the Swarm", time_limit)))
+    }
+
+    /// Sends a request once. The provider asks the lease guard right before that.
+    pub(crate) async fn send(&self, call: Call) -> Event {
+        let uid = self.uid.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let Some(uid) = uid else {
+            return Event::Called(call.id, Outcome::NotSent("the cluster's ID is not known yet".to_owned()));
+        };
+        let Ok(_turn) = self.calls.acquire().await else {
+            return Event::Called(call.id, Outcome::NotSent("the controller is stopping".to_owned()));
+        };
+        let admission = || {
+            let lease_guard = *self.lease_guard.lock().unwrap_or_else(PoisonError::into_inner);
+            let admitted = lease_guard.admit(&call, &self.policy, self.context.clock.now());
+            if admitted.is_ok() {
+                fail_point(Point::CallAdmitted, call.action.verb());
+            }
+            admitted.map_err(|refusal| refusal.to_string())
+        };
+        fail_point(Point::CallToSend, call.action.verb());
+        let time_limit = self.time_limit();
+        // Before the lease guard is asked, which must be last.
+        let call = match self.with_join_ticket(&call).await {
+            Ok(None) => call.clone(),
+            Ok(Some(whole)) => whole,
+            Err(why) => return Event::Called(call.id, Outcome::NotSent(why)),
+        };
+        let send = async {
+            let sent = async {
+                if call.action.is_for_swarm() {
+                    self.context.swarm.send(&call, &admission).await
+                } else {
+                    self.context.provider.send(&uid, &call, &admission).await
+                }
+            };
+            timeout(time_limit, sent)
+                .await
+                .unwrap_or_else(|_| Outcome::Unknown(timeout_message("the provider", time_limit)))
+        };
+        let outcome = logged(&call, send).await;
+        fail_point(Point::CallAnswered, call.action.verb());
+        Event::Called(call.id, outcome)
+    }
+
+    /// Adds the join ticket to the request for a new machine. None if the request needs no change. During quorum recovery, a machine gets no ticket,
+    /// because it continues as the same node.
+    async fn with_join_ticket(&self, call: &Call) -> Result<Option<Call>, String> {
+        let (Action::CreateMachine(request), Authority::Lease(_)) = (&call.action, call.authority) else {
+            return Ok(None);
+        };
+        let time_limit = self.time_limit();
+        let entry = timeout(time_limit, self.context.swarm.join_credentials(&request.boot))
+            .await
+            .unwrap_or_else(|_| Err(timeout_message("the Swarm", time_limit)))
+            .map_err(|why| format!("cannot create its join ticket: {why}"))?;
+        fail_point(Point::TicketCreated, call.action.verb());
+        Ok(entry.map(|entry| {
+            let mut request = MachineRequest::clone(request);
+            request.boot.join = Some(Box::new(entry));
+            Call { action: Action::CreateMachine(Arc::new(request)), ..call.clone() }
+        }))
+    }
+
+    /// Stops the Docker Engine of this machine.
+    pub(crate) async fn stop_engine(&self, id: EffectId) -> Event {
+        fail_point(Point::EngineToStop, "");
+        let time_limit = self.time_limit();
+        let stopped = timeout(time_limit, self.context.swarm.stop_local_engine())
+            .await
+            .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
+        fail_point(Point::EngineStopped, "");
+        Event::EngineStopped(id, stopped)
+    }
+
+    /// Starts the Docker Engine of this machine, if it does not run.
+    pub(crate) async fn start_engine(&self, id: EffectId) -> Event {
+        fail_point(Point::EngineToStart, "");
+        let time_limit = self.time_limit();
+        let started = timeout(time_limit, self.context.swarm.start_local_engine())
+            .await
+            .unwrap_or_else(|_| Err(timeout_message("Docker", time_limit)));
+        fail_point(Point::EngineStarted, "");
+        Event::EngineStarted(id, started)
+    }
+}
+
+/// Returns the specification in `bytes`, if they are the graph of `revision`.
+pub fn spec_of(bytes: &[u8], revision: &RevisionId) -> Result<Spec, String> {
+    let graph = Graph::from_bytes(bytes).map_err(|error| error.to_string())?;
+    if graph.hash != revision.as_str() {
+        return Err(format!("expected graph {revision}, found {}", graph.hash));
+    }
+    Spec::from_graph(&graph).map_err(|error| error.to_string())
+}
+
+fn timeout_message(who: &str, time_limit: Duration) -> String {
+    format!("{who} did not answer within {} s", time_limit.as_secs())
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

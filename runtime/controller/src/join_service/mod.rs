@@ -1,0 +1,261 @@
+//! Join service of a manager. A new machine sends its join ticket. It may join if this manager is the Swarm leader, the cluster state expects the
+//! machine, and the ticket was not used before. The use of the ticket is committed before the answer. The Swarm's join token is sent over TLS, and
+//! never written to a file.
+
+mod boot_reports;
+mod peer_events;
+mod refusals;
+mod worker;
+
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+pub(crate) use boot_reports::BootReports;
+use kit_graph::SecretText;
+use kit_join::{Answer, JoinHandler, PORT, Rejected, Request};
+use kit_model::{Address, BootDocument, Level, NodeRole, Policy, Role, Spec, SwarmPin, TicketKey};
+use kit_swarm::ManagerEngine;
+use kit_system::event_log::{EventLog, EventRecord, EventSink, report};
+use kit_system::machine::ENGINE_STATE;
+use kit_system::own_program::{OWN_PROGRAM, own_sha256};
+use kit_system::{OperatorError, own_address};
+use peer_events::PeerEvents;
+use refusals::Refusals;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use worker::{JoinWorker, QueuedRequest};
+
+use crate::controller::Context;
+use crate::this_machine::ThisMachine;
+
+/// Interval between attempts to listen, if the machine does not have its IP address yet.
+const LISTEN_EVERY: Duration = Duration::from_secs(5);
+
+/// Pause before a restart after a panic.
+const RESTART_AFTER: Duration = Duration::from_secs(5);
+
+/// Maximum number of waiting requests: far more than the shared places of the server, so that those from reserved addresses fit too.
+const MAX_WAITING: usize = 512;
+
+/// Tokens and keys in the Swarm.
+#[async_trait]
+pub(crate) trait Tokens: Send + Sync {
+    /// Returns the key of the join tickets.
+    async fn ticket_key(&self) -> Result<TicketKey, String>;
+
+    /// Returns the certificates by which machines recognize the managers.
+    async fn pin(&self) -> Result<SwarmPin, String>;
+
+    /// Returns the Swarm's join token for a role.
+    async fn token(&self, role: NodeRole) -> Result<SecretText, String>;
+
+    /// Rotates the join tokens of `roles`.
+    async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>) -> Result<(), String>;
+
+    /// Returns the secret with this fingerprint, if the Swarm has it.
+    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, String>;
+}
+
+#[async_trait]
+impl Tokens for ManagerEngine {
+    async fn ticket_key(&self) -> Result<TicketKey, String> {
+        ManagerEngine::ticket_key(self).await.map_err(|error| error.to_string())
+    }
+
+    async fn pin(&self) -> Result<SwarmPin, String> {
+        self.engine().swarm_pin().await.map_err(|error| error.to_string())
+    }
+
+    async fn token(&self, role: NodeRole) -> Result<SecretText, String> {
+        self.engine().join_token(role).await.map_err(|error| error.to_string())
+    }
+
+    async fn change(&self, roles: &std::collections::BTreeSet<NodeRole>) -> Result<(), String> {
+        self.engine().rotate_join_tokens(roles).await.map_err(|error| error.to_string())
+    }
+
+    async fn secret(&self, fingerprint: &str) -> Result<Option<SecretText>, String> {
+        ManagerEngine::secret(self, fingerprint).await.map_err(|error| error.to_string())
+    }
+}
+
+/// The join service.
+pub struct JoinService {
+    /// The boot document of this machine, with the managers' IP addresses.
+    pub(crate) document: BootDocument,
+    /// Directory with the certificate of its node.
+    pub(crate) certificates: PathBuf,
+    pub(crate) context: Context,
+    pub(crate) tokens: Arc<dyn Tokens>,
+    /// The specification when the service started, with the managers.
+    pub(crate) spec: Arc<Spec>,
+    pub(crate) policy: Policy,
+    pub(crate) reporter: Arc<EventReporter>,
+    /// Reports of machines that did not start Docker.
+    pub(crate) findings: BootReports,
+}
+
+impl JoinService {
+    /// Returns the service of `machine`, which is a manager. `spec` counts until the service has read the committed revision. Events go to
+    /// the log in `directory`, and to `events`.
+    ///
+    /// # Errors
+    /// If Kit did not create the machine.
+    pub fn new(
+        machine: &ThisMachine,
+        context: Context,
+        manager: Arc<ManagerEngine>,
+        spec: Arc<Spec>,
+        directory: &std::path::Path,
+        events: Arc<dyn EventSink>,
+    ) -> Result<Self, OperatorError> {
+        let document = machine.read_boot_document()?;
+        let (member, clock) = (document.address.clone(), Arc::clone(&context.clock));
+        Ok(Self {
+            document,
+            findings: machine.findings().clone(),
+            certificates: std::path::Path::new(ENGINE_STATE).join("swarm/certificates"),
+            tokens: manager,
+            spec,
+            policy: Policy::default(),
+            reporter: Arc::new(EventReporter { member, clock, log: EventLog::in_directory(directory), events }),
+            context,
+        })
+    }
+
+    /// Runs until it is dropped. Continues after errors.
+    pub async fn run(self) {
+        let join_service = Arc::new(self);
+        loop {
+            // In a task of its own, so that a panic does not end the service.
+            let mut work = JoinSet::new();
+            work.spawn(Arc::clone(&join_service).work());
+            if let Some(Err(error)) = work.join_next().await {
+                let what = format!("the join service crashed because of a bug in kitc; restarting it: {error}");
+                join_service.reporter.emit(Level::Error, "restart", None, what);
+            }
+            sleep(RESTART_AFTER).await;
+        }
+    }
+
+    async fn work(self: Arc<Self>) {
+        let (own, listener) = self.listen().await;
+        let (asked, asking) = mpsc::channel(MAX_WAITING);
+        let refusals = Arc::new(Refusals::of(Arc::clone(&self.reporter)));
+        let join_worker = JoinWorker::new(
+            own,
+            self.context.clone(),
+            Arc::clone(&self.tokens),
+            Arc::clone(&self.spec),
+            self.policy.clone(),
+            Arc::clone(&self.reporter),
+            Arc::clone(&refusals),
+            self.findings.clone(),
+        );
+        let peers =
+            Arc::new(PeerEvents::new(self.document.clone(), Arc::clone(&self.tokens), Arc::clone(&self.reporter)));
+        let spec = join_worker.watch_spec();
+        let queue =
+            Arc::new(JoinQueue { requests: asked, refusals, spec: spec.clone(), peers: Some(Arc::clone(&peers)) });
+        // All end together.
+        tokio::join!(
+            join_worker.work(asking),
+            kit_join::serve(listener, self.certificates.clone(), queue),
+            peers.copy(own, spec)
+        );
+    }
+
+    /// Listens at the machine's IP address, once it has that.
+    async fn listen(&self) -> (IpAddr, TcpListener) {
+        let mut reported = false;
+        loop {
+            let failed = match own_address::of_manager(&self.document) {
+                Ok(own) => match TcpListener::bind((own, PORT)).await {
+                    Ok(listener) => return (own, listener),
+                    Err(error) => format!("cannot listen on {}: {error}", SocketAddr::new(own, PORT)),
+                },
+                Err(error) => error.message,
+            };
+            if !reported {
+                let what = format!("new machines cannot join through this manager: {failed}");
+                self.reporter.emit(Level::Warn, "tickets", None, what);
+                reported = true;
+            }
+            sleep(LISTEN_EVERY).await;
+        }
+    }
+}
+
+/// Queue for requests, which are answered one after another.
+pub(crate) struct JoinQueue {
+    pub(crate) requests: mpsc::Sender<QueuedRequest>,
+    pub(crate) refusals: Arc<Refusals>,
+    /// The last known revision.
+    pub(crate) spec: watch::Receiver<Arc<Spec>>,
+    /// Answers requests for events, which need no leader.
+    pub(crate) peers: Option<Arc<PeerEvents>>,
+}
+
+#[async_trait]
+impl JoinHandler for JoinQueue {
+    async fn answer(&self, request: Request, from: IpAddr) -> Answer {
+        if let Some((peers, after_wall_ms)) = self.peers.as_ref().zip(request.events_after) {
+            let spec = Arc::clone(&self.spec.borrow());
+            return peers.answer(&request, after_wall_ms, from, &spec).await;
+        }
+        let (answer, answered) = oneshot::channel();
+        let busy =
+            || Answer::Refused { code: "busy".to_owned(), message: "the manager is busy".to_owned(), passes: true };
+        if self.requests.try_send(QueuedRequest { request, from, answer }).is_err() {
+            return busy();
+        }
+        answered.await.unwrap_or_else(|_| busy())
+    }
+
+    fn rejected(&self, from: IpAddr, why: Rejected) {
+        self.refusals.emit(None, from, why.code(), &why.to_string());
+    }
+
+    /// Kit repairs a stateful member that stops reporting, and needs its managers most. Workers are left out, because any task can use their address.
+    fn is_reserved(&self, from: IpAddr) -> bool {
+        let spec = self.spec.borrow();
+        let groups = spec.groups.values().filter(|group| matches!(group.role, Role::Manager | Role::Stateful));
+        let mut members = groups.flat_map(|group| &group.members).filter_map(|address| spec.members.get(address));
+        members.any(|member| member.ip == Some(from))
+    }
+
+    fn program(&self, sha256: &str) -> Option<PathBuf> {
+        own_sha256().is_ok_and(|own| own == sha256).then(|| OWN_PROGRAM.into())
+    }
+}
+
+/// Reporter of events, to the controller's log and to `events`.
+pub(crate) struct EventReporter {
+    pub(crate) member: Address,
+    pub(crate) clock: Arc<dyn kit_system::clock::Clock>,
+    pub(crate) log: EventLog,
+    pub(crate) events: Arc<dyn EventSink>,
+}
+
+impl EventReporter {
+    fn emit(&self, level: Level, kind: &str, address: Option<&Address>, what: String) {
+        self.report_with_code(level, kind, address, what, None);
+    }
+
+    fn report_with_code(&self, level: Level, kind: &str, address: Option<&Address>, what: String, code: Option<&str>) {
+        let mut report = report(level, kind, what);
+        report.address = address.cloned();
+        let mut record = EventRecord::new(self.clock.now().wall_ms, Some(self.member.clone()), report);
+        record.code = code.map(str::to_owned);
+        self.log.event(&record);
+        self.events.event(&record);
+    }
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

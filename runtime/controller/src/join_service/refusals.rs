@@ -1,0 +1,47 @@
+//! Log entries for refused join requests. Repeated ones are logged once a minute.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use kit_model::{Address, Level};
+use kit_system::codes;
+
+use super::EventReporter;
+
+/// Interval after which the same refusal is logged again.
+const LOG_INTERVAL_MS: u64 = 60_000;
+
+/// Maximum number of different refusals during this interval. More are not logged.
+const MAX_LOGGED: usize = 256;
+
+/// IP address, member and reason.
+type Refusal = (IpAddr, Option<Address>, String);
+
+/// Recently logged refusals.
+pub(crate) struct Refusals {
+    reporter: Arc<EventReporter>,
+    reported: Mutex<BTreeMap<Refusal, u64>>,
+}
+
+impl Refusals {
+    pub(crate) fn of(reporter: Arc<EventReporter>) -> Self {
+        Self { reporter, reported: Mutex::default() }
+    }
+
+    /// Logs the refusal of a request from `from`. `address` is the member if the request had a valid ticket.
+    pub(crate) fn emit(&self, address: Option<&Address>, from: IpAddr, code: &str, why: &str) {
+        let now_ms = self.reporter.clock.now().boot_ms;
+        {
+            let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+            reported.retain(|_, told_ms| now_ms.saturating_sub(*told_ms) < LOG_INTERVAL_MS);
+            let key = (from, address.cloned(), code.to_owned());
+            if reported.contains_key(&key) || reported.len() >= MAX_LOGGED {
+                return;
+            }
+            reported.insert(key, now_ms);
+        }
+        let what = format!("refused the join request from {from}: {why} ({code})");
+        self.reporter.report_with_code(Level::Warn, "ticket-refused", address, what, Some(codes::TICKET_REFUSED));
+    }
+}

@@ -1,0 +1,662 @@
+//! Worker of the join service. It answers all waiting requests together: one observation, one write of the cluster state, and then the answers.
+//! Between these batches, it rotates join tokens that were used.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit_graph::{Graph, Script, Secrets};
+use kit_join::{Answer, JoinGrant, Request};
+use kit_model::{
+    Address, BootReport, BootStage, ClusterState, CommitResult, Generation, Inventory, Leadership, Level, NodeRole,
+    OperationKind, Policy, RevisionId, ServiceOrders, ServiceReport, Spec, StoppedUpdate, SwarmPin, SwarmView,
+    TicketKey, Versioned,
+};
+use kit_planner::{
+    JoinDenied, JoinPurpose, JoinRequest, TicketRejected, identify_nodes, membership, precheck, redeem,
+    service_reports, tokens_rotated, tokens_to_rotate,
+};
+use kit_swarm::failpoints::{Point, fail_point};
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+use super::boot_reports::BootReports;
+use super::refusals::Refusals;
+use super::{EventReporter, Tokens};
+use crate::controller::Context;
+
+/// Pause between batches, so that more requests share one write, and the controller can write the cluster state in between.
+const ROUND_EVERY: Duration = Duration::from_secs(1);
+
+/// Interval for checking if a token must be rotated.
+const TOKENS_EVERY: Duration = Duration::from_secs(2);
+
+/// Interval for reading the committed revision without a request.
+const SPEC_EVERY: Duration = Duration::from_secs(30);
+
+/// Maximum number of attempts, if other processes change the cluster state at the same time.
+const MAX_WRITES: usize = 3;
+
+/// Maximum length of a machine's error message.
+const MAX_FINDING_LETTERS: usize = 500;
+
+/// Number of cached revisions: the committed one, and those of running operations.
+const MAX_SPECS: usize = 4;
+
+/// A request with its sender.
+pub(crate) struct QueuedRequest {
+    pub(crate) request: Request,
+    pub(crate) from: IpAddr,
+    pub(crate) answer: oneshot::Sender<Answer>,
+}
+
+/// Result of a request.
+enum RequestResult {
+    /// The machine may join, once the cluster state is written.
+    Redeemed(NodeRole),
+    /// The machine gets the secrets that its `setup` reads: their names and known fingerprints.
+    Secrets(BTreeMap<String, Option<String>>),
+    Refused(TicketRejected),
+    /// Temporary error.
+    Failed(String),
+}
+
+/// Observations that the reports of one batch share. Each is made once, when it is needed.
+#[derive(Default)]
+struct BatchContext {
+    cluster_state: Option<Result<Versioned<ClusterState>, String>>,
+    seen: Option<Result<(Inventory, SwarmView), String>>,
+    pin: Option<SwarmPin>,
+}
+
+pub(crate) struct JoinWorker {
+    own: IpAddr,
+    context: Context,
+    tokens: Arc<dyn Tokens>,
+    /// The specification, with the managers.
+    spec: Arc<Spec>,
+    spec_read: Instant,
+    /// The same, for the server.
+    shared_spec: watch::Sender<Arc<Spec>>,
+    specs: Vec<(RevisionId, Arc<Spec>)>,
+    policy: Policy,
+    reporter: Arc<EventReporter>,
+    refusals: Arc<Refusals>,
+    boot_reports: BootReports,
+    key: Option<TicketKey>,
+    /// The last sender of a report for each slot that a listing has confirmed.
+    listed_senders: BTreeMap<Address, (Generation, IpAddr)>,
+}
+
+impl JoinWorker {
+    #[allow(clippy::too_many_arguments, reason = "each is one thing that the desk has, and there is one desk")]
+    pub(crate) fn new(
+        own: IpAddr,
+        context: Context,
+        tokens: Arc<dyn Tokens>,
+        spec: Arc<Spec>,
+        policy: Policy,
+        reporter: Arc<EventReporter>,
+        refusals: Arc<Refusals>,
+        boot_reports: BootReports,
+    ) -> Self {
+        let (shared_spec, specs) = (watch::Sender::new(Arc::clone(&spec)), Vec::new());
+        Self {
+            own,
+            context,
+            tokens,
+            spec,
+            shared_spec,
+            specs,
+            policy,
+            reporter,
+            refusals,
+            boot_reports,
+            key: None,
+            listed_senders: BTreeMap::new(),
+            spec_read: Instant::now(),
+        }
+    }
+
+    /// Returns the last revision that this worker has read, now and later.
+    pub(crate) fn watch_spec(&self) -> watch::Receiver<Arc<Spec>> {
+        self.shared_spec.subscribe()
+    }
+
+    /// Runs until the queue is closed.
+    pub(crate) async fn work(mut self, mut queue: mpsc::Receiver<QueuedRequest>) {
+        let mut tokens_at = Instant::now() + TOKENS_EVERY;
+        let mut trouble = None;
+        loop {
+            // Before the requests, so that constant requests do not prevent the rotation.
+            if Instant::now() >= tokens_at {
+                // After an error, it is tried again later.
+                let failed = self.change_tokens().await.err();
+                if let Some(why) = failed.as_ref().filter(|why| trouble.as_ref() != Some(*why)) {
+                    let what = format!("cannot rotate the Swarm's join tokens yet: {why}");
+                    self.reporter.emit(Level::Warn, "tokens", None, what);
+                }
+                trouble = failed;
+                self.refresh_spec().await;
+                tokens_at = Instant::now() + TOKENS_EVERY;
+            }
+            match timeout_at(tokens_at, queue.recv()).await {
+                Ok(Some(first)) => {
+                    let mut waiting = vec![first];
+                    while let Ok(next) = queue.try_recv() {
+                        waiting.push(next);
+                    }
+                    self.answer_batch(waiting).await;
+                    self.shared_spec.send_replace(Arc::clone(&self.spec));
+                    sleep(ROUND_EVERY).await;
+                }
+                Ok(None) => return,
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Answers a batch of requests.
+    async fn answer_batch(&mut self, waiting: Vec<QueuedRequest>) {
+        let not_here = match self.context.detector.observe().await {
+            Leadership::Leader => None,
+            Leadership::Follower(leader) => Some(leader.and_then(|leader| self.spec.members.get(&leader)?.ip)),
+            Leadership::NoLeader(_) | Leadership::NotManager | Leadership::Unknown(_) => Some(None),
+        };
+        if let Some(leader) = not_here {
+            for queued in waiting {
+                let _ = queued.answer.send(Answer::NotLeader { leader });
+            }
+            return;
+        }
+        let (reports, waiting): (Vec<QueuedRequest>, Vec<QueuedRequest>) =
+            waiting.into_iter().partition(|queued| queued.request.found.is_some());
+        // Join requests first.
+        self.let_in(waiting).await;
+        self.handle_reports(reports).await;
+    }
+
+    async fn let_in(&mut self, waiting: Vec<QueuedRequest>) {
+        if waiting.is_empty() {
+            return;
+        }
+        let found = match self.found(&waiting).await {
+            Ok(found) => found,
+            Err(why) => waiting.iter().map(|_| RequestResult::Failed(why.clone())).collect(),
+        };
+        for (queued, found) in waiting.into_iter().zip(found) {
+            let answer = self.answer(&queued, found).await;
+            // If the machine is gone, it asks again and gets the same answer.
+            let _ = queued.answer.send(answer);
+        }
+    }
+
+    /// Returns the policy with the lifetime of tickets that the committed revision needs.
+    fn ticket_policy(&self) -> Policy {
+        Policy { ticket_ms: self.spec.ticket_lifetime_ms(self.policy.ticket_ms), ..self.policy.clone() }
+    }
+
+    /// Returns the key of the join tickets.
+    async fn key(&mut self) -> Result<TicketKey, String> {
+        Ok(match &self.key {
+            Some(key) => key.clone(),
+            None => self.key.insert(self.tokens.ticket_key().await?).clone(),
+        })
+    }
+
+    /// Handles the reports of machines that did not start Docker.
+    async fn handle_reports(&mut self, reports: Vec<QueuedRequest>) {
+        let mut context = BatchContext::default();
+        for queued in reports {
+            let answer = match self.handle_report(&queued, &mut context).await {
+                Ok(answer) => answer,
+                Err(message) => Answer::Refused { code: "not-known".to_owned(), message, passes: true },
+            };
+            let _ = queued.answer.send(answer);
+        }
+    }
+
+    /// Handles the report of one machine. Its ticket proves its identity, even if it is old. The report is only stored: a person must approve what
+    /// follows from it.
+    async fn handle_report(&mut self, queued: &QueuedRequest, context: &mut BatchContext) -> Result<Answer, String> {
+        let key = self.key().await?;
+        let join_request = join_request_of(queued, &key);
+        if let Some(why) = self.report_refusal(&join_request, queued, context).await? {
+            let proven = Some(&join_request.address).filter(|_| why != TicketRejected::WrongTicket);
+            self.refusals.emit(proven, queued.from, why.code(), &why.to_string());
+            return Ok(Answer::Refused { code: why.code().to_owned(), message: why.to_string(), passes: false });
+        }
+        let Some(found) = queued.request.found.clone().map(presentable) else { return Ok(Answer::Stored) };
+        let mut script = None;
+        if let BootReport::Health(..) = found {
+            script = self.awaited_health_script(&join_request, context);
+            if script.is_none() {
+                return Ok(Answer::Stored);
+            }
+        }
+        let what = match &found {
+            BootReport::Health(_, Some(why)) => why.clone(),
+            BootReport::Health(_, None) => "the script `health` has passed".to_owned(),
+            BootReport::CanRejoin => "machine boots normally".to_owned(),
+            BootReport::NewNode(reason) => format!("machine does not start Docker: {reason}"),
+            BootReport::Refused(why) => format!("machine does not start Docker: {why}"),
+            BootReport::DockerFails(why) => format!("Docker fails at every start: {why}"),
+            BootReport::Service(ServiceReport { failure: Some(why), .. }) => format!("service is not healthy: {why}"),
+            BootReport::Service(_) => "service is healthy".to_owned(),
+            BootReport::Rebalance(_) => "the provider recommends replacing this spot instance".to_owned(),
+            BootReport::Stage(_, BootStage::Setup) => "the setup script is running".to_owned(),
+            BootReport::Stage(_, BootStage::SetupDone) => "the setup script succeeded".to_owned(),
+            BootReport::Stage(_, BootStage::Warning(why)) => why.clone(),
+            BootReport::Stage(_, BootStage::Failed(why)) => format!("boot failed, and is repeated: {why}"),
+        };
+        let is_service = matches!(found, BootReport::Service(_));
+        let (level, kind) = match found {
+            BootReport::Service(_) => (Level::Info, "service"),
+            BootReport::Health(..) => (Level::Info, "health"),
+            BootReport::Stage(_, BootStage::Setup | BootStage::SetupDone) => (Level::Info, "boot-setup"),
+            _ => (Level::Warn, "boot-finding"),
+        };
+        if self.boot_reports.record(&join_request.address, join_request.generation, found) {
+            self.reporter.emit(level, kind, Some(&join_request.address), what);
+        }
+        if is_service {
+            return self.service_orders(&join_request.address, context).await;
+        }
+        Ok(script.map_or(Answer::Stored, Answer::HealthScript))
+    }
+
+    /// Returns the `health` script of the committed revision, if an update waits for this machine.
+    fn awaited_health_script(&self, machine: &JoinRequest, context: &BatchContext) -> Option<Box<Script>> {
+        let intent = context.cluster_state.as_ref()?.as_ref().ok()?.value.intent(&machine.address)?;
+        let is_awaited = intent.kind == OperationKind::Update && intent.generation == machine.generation;
+        let script = self.spec.group_of(&machine.address)?.health.as_deref().filter(|_| is_awaited)?;
+        Some(Box::new(script.clone()))
+    }
+
+    /// Returns the orders for the machine of a stateful service.
+    async fn service_orders(&mut self, address: &Address, context: &mut BatchContext) -> Result<Answer, String> {
+        if context.pin.is_none() {
+            context.pin = Some(self.tokens.pin().await?);
+        }
+        let (Some(Ok(cluster_state)), Some(pin)) = (&context.cluster_state, context.pin.clone()) else {
+            return Err("cannot read the cluster state".to_owned());
+        };
+        let services = service_reports(&self.boot_reports.all());
+        let membership = membership(&cluster_state.value, &self.spec, &services, address);
+        // While an update is stopped, machines are created from the last good revision.
+        let is_stopped = |stopped: &StoppedUpdate| stopped.revision == cluster_state.value.revision;
+        let last_good = cluster_state.value.last_good.get(address.group());
+        let revision =
+            last_good.filter(|_| cluster_state.value.stopped_updates.get(address.group()).is_some_and(is_stopped));
+        let (managers, revision) = (self.spec.manager_ips(), revision.unwrap_or(&cluster_state.value.revision).clone());
+        let spec = self.spec_of(&revision).await?;
+        let service = spec.group_of(address).and_then(|group| group.service.as_ref());
+        let (Some(membership), Some(service)) = (membership, service) else {
+            return Err("the cluster state does not have the members of this service yet".to_owned());
+        };
+        let scripts = service.scripts.clone();
+        Ok(Answer::Orders(Box::new(ServiceOrders { membership, scripts, managers, pin })))
+    }
+
+    /// Returns the reason if a report is refused. A request without a valid ticket is refused before any observation.
+    async fn report_refusal(
+        &mut self,
+        join_request: &JoinRequest,
+        queued: &QueuedRequest,
+        context: &mut BatchContext,
+    ) -> Result<Option<TicketRejected>, String> {
+        if !join_request.has_valid_ticket {
+            return Ok(Some(TicketRejected::WrongTicket));
+        }
+        if context.cluster_state.is_none() {
+            let cluster_state = self.cluster_state().await;
+            context.cluster_state = Some(cluster_state.and_then(|cluster_state| {
+                cluster_state.ok_or_else(|| "the cluster state does not exist yet".to_owned())
+            }));
+        }
+        let Some(cluster_state) = &context.cluster_state else {
+            return Err("cannot read the cluster state".to_owned());
+        };
+        let cluster_state = &cluster_state.as_ref().map_err(Clone::clone)?.value;
+        if join_request.uid != cluster_state.uid {
+            return Ok(Some(TicketRejected::WrongTicket));
+        }
+        if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
+            self.spec = spec;
+        }
+        let member = self.spec.members.get(&join_request.address).and_then(|member| member.ip);
+        // A member that leaves its service still reports.
+        let leaving = || {
+            let members = cluster_state.services.get(join_request.address.group())?;
+            Some(members.get(join_request.address.within_group()?)?.ip)
+        };
+        let sender = (join_request.generation, queued.from);
+        if let Some(BootReport::Health(generation, _)) = queued.request.found {
+            if generation != join_request.generation {
+                return Ok(Some(TicketRejected::OtherAddress));
+            }
+            // These reports are frequent, so only the first one needs a listing.
+            if member == Some(queued.from) || self.listed_senders.get(&join_request.address) == Some(&sender) {
+                return Ok(None);
+            }
+        }
+        // Machines without a fixed address send these reports too. The provider's listing has their address.
+        let needs_listing = match queued.request.found {
+            Some(BootReport::Rebalance(generation)) => generation == join_request.generation,
+            Some(BootReport::Stage(generation, _) | BootReport::Health(generation, _)) => {
+                generation == join_request.generation && member.is_none()
+            }
+            _ => false,
+        };
+        if !needs_listing && member.or_else(leaving) != Some(queued.from) {
+            return Ok(Some(TicketRejected::OtherAddress));
+        }
+        if let Some(BootReport::Service(report)) = &queued.request.found {
+            // No listing for these frequent reports. The planner compares the generation with that of the machine.
+            let is_own = report.generation == join_request.generation;
+            let has_service = self.spec.group_of(&join_request.address).is_some_and(|group| group.service.is_some());
+            return Ok((!is_own || !has_service).then_some(TicketRejected::Denied(JoinDenied::NotIntended)));
+        }
+        // The ticket of a replaced machine is still valid, and the machine may boot once more.
+        if !needs_listing
+            && cluster_state
+                .intent(&join_request.address)
+                .is_some_and(|intent| intent.generation == join_request.generation)
+        {
+            return Ok(None);
+        }
+        if context.seen.is_none() {
+            context.seen = Some(self.observe(cluster_state).await);
+        }
+        let Some(seen) = &context.seen else { return Err("cannot list the machines".to_owned()) };
+        let (inventory, _) = seen.as_ref().map_err(Clone::clone)?;
+        if needs_listing {
+            let mut machines = inventory.machines_of(&join_request.address);
+            if !machines.any(|machine| machine.ip.is_some_and(|ip| (machine.ownership.generation, ip) == sender)) {
+                return Ok(Some(TicketRejected::OtherAddress));
+            }
+            self.listed_senders.insert(join_request.address.clone(), sender);
+        }
+        Ok(match (is_listed(inventory, &join_request.address, join_request.generation), inventory.complete) {
+            (true, _) => None,
+            (false, true) => Some(TicketRejected::NoMachine),
+            (false, false) => Some(TicketRejected::PartialListing),
+        })
+    }
+
+    /// Decides about join requests, and writes the cluster state before it returns.
+    async fn found(&mut self, waiting: &[QueuedRequest]) -> Result<Vec<RequestResult>, String> {
+        let key = self.key().await?;
+        let requests: Vec<JoinRequest> = waiting.iter().map(|queued| join_request_of(queued, &key)).collect();
+        for _ in 0..MAX_WRITES {
+            let Some(Versioned { version, value: before }) = self.cluster_state().await? else {
+                return Err("the cluster state does not exist yet".to_owned());
+            };
+            let (found, after) = self.judged(&before, &requests).await?;
+            if after == before {
+                return Ok(found);
+            }
+            fail_point(Point::RedemptionToWrite, "");
+            match self.context.store.update_state(version, &after).await {
+                CommitResult::Committed(_) => {
+                    fail_point(Point::RedemptionWritten, "");
+                    return Ok(found);
+                }
+                CommitResult::Stale => {}
+                CommitResult::Unknown(why) => {
+                    return Err(format!("cannot tell if the cluster state was written: {why}"));
+                }
+            }
+        }
+        Err("other processes changed the cluster state at the same time".to_owned())
+    }
+
+    /// Decides about join requests. Returns the results and the new cluster state.
+    async fn judged(
+        &mut self,
+        cluster_state: &ClusterState,
+        requests: &[JoinRequest],
+    ) -> Result<(Vec<RequestResult>, ClusterState), String> {
+        // The committed revision has the managers. If it cannot be read, the last known one is used.
+        if let Ok(spec) = self.spec_of(&cluster_state.revision).await {
+            self.spec = spec;
+        }
+        let policy = self.ticket_policy();
+        let mut after = cluster_state.clone();
+        let mut found = Vec::with_capacity(requests.len());
+        let mut seen: Option<(Inventory, SwarmView)> = None;
+        for one in requests {
+            let now = self.context.clock.now();
+            let intent = match precheck(&after, one, &policy, now) {
+                Ok(()) => after.intent(&one.address).map(|intent| intent.revision.clone()),
+                Err(why) => {
+                    found.push(RequestResult::Refused(why));
+                    continue;
+                }
+            };
+            let Some(revision) = intent else {
+                found.push(RequestResult::Failed("the cluster state changed".to_owned()));
+                continue;
+            };
+            let spec = match self.spec_of(&revision).await {
+                Ok(spec) => spec,
+                Err(why) => {
+                    found.push(RequestResult::Failed(why));
+                    continue;
+                }
+            };
+            let (inventory, nodes) = match &seen {
+                Some((inventory, nodes)) => (inventory, nodes),
+                None => {
+                    let (inventory, nodes) = &*seen.insert(self.observe(cluster_state).await?);
+                    (inventory, nodes)
+                }
+            };
+            match redeem(&after, &spec, inventory, nodes, one, &policy, now) {
+                Ok(redeemed) => {
+                    if let Some(journal) = redeemed.journal {
+                        after = *journal;
+                    }
+                    found.push(match one.purpose {
+                        JoinPurpose::ToJoin => RequestResult::Redeemed(redeemed.role),
+                        JoinPurpose::Secrets => RequestResult::Secrets(fingerprints_of(&spec, &one.address)),
+                    });
+                }
+                Err(why) => found.push(RequestResult::Refused(why)),
+            }
+        }
+        Ok((found, after))
+    }
+
+    async fn answer(&self, queued: &QueuedRequest, found: RequestResult) -> Answer {
+        let failed = |message: String| Answer::Refused { code: "not-known".to_owned(), message, passes: true };
+        let address = &queued.request.address;
+        let role = match found {
+            RequestResult::Redeemed(role) => role,
+            RequestResult::Secrets(fingerprints) => {
+                return match self.secrets(&fingerprints).await {
+                    Ok(secrets) => {
+                        let names = fingerprints.into_keys().collect::<Vec<_>>().join(", ");
+                        let event_text =
+                            format!("machine at {} got the secrets of its setup script: {names}", queued.from);
+                        self.reporter.emit(Level::Info, "secrets", Some(address), event_text);
+                        Answer::Secrets(secrets)
+                    }
+                    Err(why) => failed(why),
+                };
+            }
+            RequestResult::Refused(why) => {
+                // Without a valid ticket, the member in the request is not logged.
+                let proven = Some(address).filter(|_| why != TicketRejected::WrongTicket);
+                self.refusals.emit(proven, queued.from, why.code(), &why.to_string());
+                return Answer::Refused { code: why.code().to_owned(), message: why.to_string(), passes: why.passes() };
+            }
+            RequestResult::Failed(why) => return failed(why),
+        };
+        match self.tokens.token(role).await {
+            Ok(token) => {
+                let what = match role {
+                    NodeRole::Manager => "a manager",
+                    NodeRole::Worker => "a worker",
+                };
+                let event_text =
+                    format!("machine at {} used its join ticket, and joins the Swarm as {what}", queued.from);
+                self.reporter.emit(Level::Info, "let-in", Some(address), event_text);
+                self.boot_reports.forget(address);
+                // Docker only tries the first address, so it must be that of the leader.
+                let others = self.spec.manager_ips().into_iter().filter(|ip| *ip != self.own);
+                let managers = std::iter::once(self.own).chain(others).collect();
+                Answer::Granted(JoinGrant { token, managers, ip: queued.from })
+            }
+            Err(why) => failed(why),
+        }
+    }
+
+    /// Returns the secrets with these names and fingerprints.
+    async fn secrets(&self, fingerprints: &BTreeMap<String, Option<String>>) -> Result<Secrets, String> {
+        let mut secrets = Vec::new();
+        for (name, fingerprint) in fingerprints {
+            let secret = match fingerprint {
+                Some(fingerprint) => self.tokens.secret(fingerprint).await?,
+                None => None,
+            };
+            let missing = || {
+                format!("the Swarm does not have the secret {name}; commit the file again with `--secret {name}=@FILE`")
+            };
+            secrets.push((name.clone(), secret.ok_or_else(missing)?));
+        }
+        Ok(secrets.into_iter().collect())
+    }
+
+    /// Rotates join tokens that were used, once no machine is joining with them. If a machine still is, it has to ask again.
+    async fn change_tokens(&self) -> Result<(), String> {
+        if self.context.detector.observe().await != Leadership::Leader {
+            return Ok(());
+        }
+        // After an error, the next call tries again.
+        let Ok(Some(Versioned { version, value: cluster_state })) = self.cluster_state().await else { return Ok(()) };
+        if cluster_state.tokens_used.is_empty() || cluster_state.paused.is_some() || cluster_state.destroying {
+            return Ok(());
+        }
+        let (_, nodes) = self.observe(&cluster_state).await?;
+        let roles = tokens_to_rotate(&cluster_state, &nodes, &self.ticket_policy(), self.context.clock.now());
+        if roles.is_empty() {
+            return Ok(());
+        }
+        self.tokens.change(&roles).await?;
+        fail_point(Point::TokensChanged, &names_of(&roles));
+        match self.context.store.update_state(version, &tokens_rotated(&cluster_state, &roles)).await {
+            CommitResult::Committed(_) => {
+                let what = format!("rotated the Swarm's join tokens for {}", names_of(&roles));
+                self.reporter.emit(Level::Info, "tokens", None, what);
+            }
+            // They are rotated again, which does no harm.
+            CommitResult::Stale | CommitResult::Unknown(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Reads the committed revision every [`SPEC_EVERY`], so that a manager that does not lead learns of new managers, too.
+    async fn refresh_spec(&mut self) {
+        if self.spec_read.elapsed() < SPEC_EVERY {
+            return;
+        }
+        self.spec_read = Instant::now();
+        if let Ok(Ok(Some(state))) = timeout(TOKENS_EVERY, self.cluster_state()).await
+            && let Ok(spec) = self.spec_of(&state.value.revision).await
+        {
+            self.shared_spec.send_replace(Arc::clone(&spec));
+            self.spec = spec;
+        }
+    }
+
+    async fn cluster_state(&self) -> Result<Option<Versioned<ClusterState>>, String> {
+        self.context.store.cluster_state().await.map_err(|error| error.to_string())
+    }
+
+    async fn observe(&self, cluster_state: &ClusterState) -> Result<(Inventory, SwarmView), String> {
+        let time_limit = Duration::from_millis(self.policy.call_timeout_ms);
+        let listed = timeout(time_limit, async {
+            tokio::join!(self.context.provider.list(&cluster_state.uid, &[]), self.context.swarm.nodes())
+        });
+        let (inventory, nodes) = listed.await.map_err(|_| "the provider did not answer in time".to_owned())?;
+        let inventory = inventory.map_err(|error| error.to_string())?;
+        if inventory.complete {
+            // Reports of machines that were replaced are deleted.
+            self.boot_reports.retain(|address, generation| {
+                let intended = cluster_state.intent(address).is_some_and(|intent| intent.generation == generation);
+                intended || is_listed(&inventory, address, generation)
+            });
+        }
+        let nodes = identify_nodes(&nodes?, &inventory);
+        Ok((inventory, nodes))
+    }
+
+    async fn spec_of(&mut self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
+        if let Some((_, spec)) = self.specs.iter().find(|(kept, _)| kept == revision) {
+            return Ok(Arc::clone(spec));
+        }
+        let bytes = self.context.store.revision(revision).await.map_err(|error| error.to_string())?;
+        let graph = Graph::from_bytes(&bytes).map_err(|error| error.to_string())?;
+        let spec = Arc::new(Spec::from_graph(&graph).map_err(|error| error.to_string())?);
+        if self.specs.len() >= MAX_SPECS {
+            self.specs.remove(0);
+        }
+        self.specs.push((revision.clone(), Arc::clone(&spec)));
+        Ok(spec)
+    }
+}
+
+fn join_request_of(queued: &QueuedRequest, key: &TicketKey) -> JoinRequest {
+    let request = &queued.request;
+    let (uid, address, generation): (_, Address, _) =
+        (request.uid.clone(), request.address.clone(), request.generation);
+    let has_valid_ticket = request.ticket.is_of(key, &uid, &address, generation);
+    let purpose = if request.secrets { JoinPurpose::Secrets } else { JoinPurpose::ToJoin };
+    JoinRequest { uid, address, generation, has_valid_ticket, nonce: request.nonce.hash(), from: queued.from, purpose }
+}
+
+/// Returns the secrets that the `setup` of the machine of `address` reads, with their fingerprints.
+fn fingerprints_of(spec: &Spec, address: &Address) -> BTreeMap<String, Option<String>> {
+    let names = spec.secrets_of(address).into_iter();
+    names.map(|name| (name.to_owned(), spec.fingerprints.get(name).cloned())).collect()
+}
+
+/// True if the machine of this generation exists.
+fn is_listed(inventory: &Inventory, address: &Address, generation: Generation) -> bool {
+    inventory
+        .machines_of(address)
+        .any(|machine| machine.ownership.generation == generation && !machine.state.is_terminal())
+}
+
+/// Shortens a machine's error message, and removes control characters. It is untrusted, and shown on terminals.
+fn presentable(found: BootReport) -> BootReport {
+    let plain = |text: String| {
+        let letters = text.chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+        letters.take(MAX_FINDING_LETTERS).collect()
+    };
+    match found {
+        BootReport::Refused(why) => BootReport::Refused(plain(why)),
+        BootReport::DockerFails(why) => BootReport::DockerFails(plain(why)),
+        BootReport::Health(generation, failure) => BootReport::Health(generation, failure.map(plain)),
+        BootReport::Service(report) => {
+            BootReport::Service(ServiceReport { failure: report.failure.map(plain), ..report })
+        }
+        BootReport::Stage(generation, BootStage::Warning(why)) => {
+            BootReport::Stage(generation, BootStage::Warning(plain(why)))
+        }
+        BootReport::Stage(generation, BootStage::Failed(why)) => {
+            BootReport::Stage(generation, BootStage::Failed(plain(why)))
+        }
+        BootReport::CanRejoin | BootReport::NewNode(_) | BootReport::Rebalance(_) | BootReport::Stage(..) => found,
+    }
+}
+
+fn names_of(roles: &BTreeSet<NodeRole>) -> String {
+    let name = |role: &NodeRole| match role {
+        NodeRole::Manager => "managers",
+        NodeRole::Worker => "workers",
+    };
+    roles.iter().map(name).collect::<Vec<_>>().join(" and ")
+}

@@ -1,0 +1,35 @@
+//! The controller on each manager: it passes observations to the planner's reconciler, and executes the effects. It decides nothing.
+//!
+//! A [`Controller`] needs a [`Context`] with the provider, the Swarm and the store. On a real manager, a [`JoinService`] runs with it. Its
+//! files are in a [`StateDirectory`], whose lock allows one controller of a member on a machine:
+//!
+//! ```
+//! let directory = tempfile::tempdir()?;
+//! let state = kit_controller::StateDirectory::open(directory.path())?;
+//! let first = state.lock()?;
+//! assert!(first.is_some() && state.lock()?.is_none());
+//! # Ok::<(), std::io::Error>(())
+//! ```
+
+#[cfg(test)]
+#[path = "../../join/tests/support/certificates.rs"]
+mod certificates;
+mod controller;
+mod file_store;
+mod hook;
+mod join_service;
+mod request_log;
+mod state_directory;
+mod status_file;
+mod this_machine;
+
+pub use controller::{Context, Controller, ControllerExit, IfRunning, spec_of};
+pub use file_store::{FileStore, RETAINED_REVISIONS, envelope, open_envelope};
+pub use hook::Hooks;
+pub use join_service::JoinService;
+pub use request_log::{describe_failure, logged};
+pub use state_directory::StateDirectory;
+pub use status_file::{
+    MEMORY, PublishedState, PublishedStatus, STATUS, STATUS_AT_LEAST_EVERY_MS, memory_in, status_in,
+};
+pub use this_machine::ThisMachine;

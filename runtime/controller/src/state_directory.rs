@@ -1,0 +1,89 @@
+//! Files of one controller on its machine. They are on the member's volume, so that the member's next machine has them,
+//! too. The cluster state is stored in the Swarm. These copies are used for quorum recovery, when the Swarm has no
+//! leader, and for display.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use kit_model::{ClusterState, MAX_STATE_BYTES, Versioned};
+use kit_system::file_lock::FileLock;
+use kit_system::{atomic_file, private_directory};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::file_store::FileStore;
+
+/// Maximum size of a status or reconcile state when it is read, in bytes. That of 10,000 members has about 10 MB.
+const MAX_FILE_BYTES: usize = 64 << 20;
+
+/// Directory of one controller.
+#[derive(Debug)]
+pub struct StateDirectory {
+    path: PathBuf,
+    revisions: FileStore,
+}
+
+impl StateDirectory {
+    /// Opens the directory at `path`, and creates a missing one.
+    ///
+    /// # Errors
+    /// If it cannot be created.
+    pub fn open(path: impl Into<PathBuf>) -> io::Result<Self> {
+        let path = path.into();
+        private_directory::create(&path)?;
+        Ok(Self { revisions: FileStore::open(path.join("cache"))?, path })
+    }
+
+    /// Returns its path.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Takes the lock of the member's controller. None if another process holds it.
+    ///
+    /// # Errors
+    /// If the lock file cannot be opened.
+    pub fn lock(&self) -> io::Result<Option<FileLock>> {
+        FileLock::try_take(&self.path.join("replica.lock"))
+    }
+
+    /// Returns the cache of revisions.
+    #[must_use]
+    pub const fn revisions(&self) -> &FileStore {
+        &self.revisions
+    }
+
+    /// Returns the cached cluster state. None if there is none, or it cannot be read.
+    #[must_use]
+    pub fn cached_state(&self) -> Option<Versioned<ClusterState>> {
+        let bytes = atomic_file::read_limited(&self.path.join("head.json"), 2 * MAX_STATE_BYTES).ok()??;
+        serde_json::from_slice(&bytes).ok()
+    }
+
+    /// Caches a cluster state.
+    ///
+    /// # Errors
+    /// If the file cannot be written.
+    pub fn cache_state(&self, cluster_state: &Versioned<ClusterState>) -> io::Result<()> {
+        atomic_file::replace(&self.path.join("head.json"), &serde_json::to_vec(cluster_state)?)
+    }
+
+    /// Writes a file for display, without a sync.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub fn show<T: Serialize>(&self, name: &str, content: &T) -> io::Result<()> {
+        atomic_file::replace_unsynced(&self.path.join(name), &serde_json::to_vec(content)?)
+    }
+
+    /// Reads a file that [`StateDirectory::show`] wrote. Creates nothing.
+    ///
+    /// # Errors
+    /// If it exists and cannot be read.
+    pub fn observe<T: DeserializeOwned>(path: &Path, name: &str) -> io::Result<Option<T>> {
+        atomic_file::read_limited(&path.join(name), MAX_FILE_BYTES)?
+            .map(|bytes| serde_json::from_slice(&bytes).map_err(io::Error::from))
+            .transpose()
+    }
+}

@@ -1,0 +1,145 @@
+//! Files in which a controller publishes its state: `status.json`, and `memory.json` while it has the lease.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use kit_model::{Address, BootId, Now};
+use kit_planner::{ReconcileState, Reconciler, Status};
+use serde::{Deserialize, Serialize};
+
+use crate::state_directory::StateDirectory;
+
+/// File in a state directory with the [`PublishedStatus`].
+pub const STATUS: &str = "status.json";
+
+/// File in a state directory with the [`PublishedState`].
+pub const MEMORY: &str = "memory.json";
+
+/// Minimum interval between writes of the status.
+const STATUS_EVERY_MS: u64 = 250;
+
+/// Maximum interval between writes of the status. Its age shows if the controller is alive.
+pub const STATUS_AT_LEAST_EVERY_MS: u64 = 5_000;
+
+/// Minimum interval between writes of the reconcile state, which is large. Only `kitc plan` reads it.
+const MEMORY_EVERY_MS: u64 = 5_000;
+
+/// Status file of a controller.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct PublishedStatus {
+    /// Member of the controller.
+    #[serde(rename = "replica")]
+    pub controller: Address,
+    /// Boot ID of its machine.
+    pub boot_id: BootId,
+    /// Process ID.
+    pub process: u32,
+    /// Time of the last write, in milliseconds since 1970.
+    pub wall_ms: u64,
+    /// Newest format of the cluster state that it reads. 0 for versions up to format 4.
+    #[serde(default)]
+    pub state_format: u32,
+    /// Its status.
+    pub status: Status,
+}
+
+/// Published reconcile state of the lease holder.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub struct PublishedState {
+    /// Member of the controller.
+    #[serde(rename = "replica")]
+    pub controller: Address,
+    /// Boot ID of its machine. The times in the state are those of its boot clock.
+    pub boot_id: BootId,
+    /// Time of the last write, in milliseconds since 1970.
+    pub wall_ms: u64,
+    /// The reconcile state.
+    pub memory: ReconcileState,
+}
+
+/// Returns the status of the controller with this directory. None if it has not published one.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn status_in(directory: &Path) -> std::io::Result<Option<PublishedStatus>> {
+    StateDirectory::observe(directory, STATUS)
+}
+
+/// Returns the reconcile state of the controller with this directory. None if it has not published one.
+///
+/// # Errors
+/// If the file cannot be read.
+pub fn memory_in(directory: &Path) -> std::io::Result<Option<PublishedState>> {
+    StateDirectory::observe(directory, MEMORY)
+}
+
+pub(crate) struct StatusFile {
+    state: Arc<StateDirectory>,
+    member: Address,
+    boot_id: BootId,
+    last: Option<(u64, Status)>,
+    /// Time of the last write, by the boot clock.
+    written_ms: u64,
+}
+
+impl StatusFile {
+    pub(crate) const fn new(state: Arc<StateDirectory>, member: Address, boot_id: BootId) -> Self {
+        Self { state, member, boot_id, last: None, written_ms: 0 }
+    }
+
+    pub(crate) fn show(&mut self, reconciler: &Reconciler, now: Now) {
+        if self.last.as_ref().is_some_and(|(at, _)| now.since(*at) < STATUS_EVERY_MS) {
+            return;
+        }
+        let status = reconciler.status();
+        if let Some((at, last)) = &mut self.last
+            && *last == status
+            && now.since(self.written_ms) < STATUS_AT_LEAST_EVERY_MS
+        {
+            *at = now.boot_ms;
+            return;
+        }
+        let shown = PublishedStatus {
+            controller: self.member.clone(),
+            boot_id: self.boot_id.clone(),
+            process: std::process::id(),
+            wall_ms: now.wall_ms,
+            state_format: kit_model::STATE_FORMAT,
+            status,
+        };
+        // A write error must not stop the controller. The next status is written again.
+        if self.state.show(STATUS, &shown).is_ok() {
+            self.last = Some((now.boot_ms, shown.status));
+            self.written_ms = now.boot_ms;
+        }
+    }
+}
+
+pub(crate) struct MemoryFile {
+    state: Arc<StateDirectory>,
+    member: Address,
+    boot_id: BootId,
+    last: Option<(u64, ReconcileState)>,
+}
+
+impl MemoryFile {
+    pub(crate) const fn new(state: Arc<StateDirectory>, member: Address, boot_id: BootId) -> Self {
+        Self { state, member, boot_id, last: None }
+    }
+
+    pub(crate) fn show(&mut self, reconciler: &Reconciler, now: Now) {
+        let Some(memory) = reconciler.reconcile_state() else { return };
+        if self.last.as_ref().is_some_and(|(at, last)| now.since(*at) < MEMORY_EVERY_MS || last == memory) {
+            return;
+        }
+        let shown = PublishedState {
+            controller: self.member.clone(),
+            boot_id: self.boot_id.clone(),
+            wall_ms: now.wall_ms,
+            memory: memory.clone(),
+        };
+        if self.state.show(MEMORY, &shown).is_ok() {
+            self.last = Some((now.boot_ms, shown.memory));
+        }
+    }
+}

@@ -1,0 +1,83 @@
+//! Certificate and key of this node in its Swarm. Docker stores and renews them.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::io::Read as _;
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use zeroize::Zeroizing;
+
+const CERTIFICATE: &str = "swarm-node.crt";
+const KEY: &str = "swarm-node.key";
+const CA: &str = "swarm-root-ca.crt";
+
+/// Maximum size of each file. Real ones have 2 KiB at most.
+const MAX_FILE_BYTES: u64 = 64 << 10;
+
+/// Maximum number of known CA certificates: two during a rotation, and earlier ones. Clients accept one more, that of the node.
+const MAX_CAS: usize = 4;
+
+/// Present and earlier CA certificates of the Swarm since this process started, the newest at the end. During a rotation, Docker cross-signs the node's
+/// certificate with the earlier CA, so a machine that was created before can still verify its managers.
+#[derive(Default)]
+pub(crate) struct KnownCas(Mutex<VecDeque<CertificateDer<'static>>>);
+
+impl KnownCas {
+    /// Adds the CA certificates that are in `directory` now, and returns all known ones.
+    pub(crate) fn update(&self, directory: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+        let now = certificates(&directory.join(CA))?;
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        known.retain(|known| !now.contains(known));
+        known.extend(now);
+        while known.len() > MAX_CAS {
+            known.pop_front();
+        }
+        Ok(known.iter().cloned().collect())
+    }
+}
+
+/// The node's certificate, followed by those of the CA, and its key.
+pub(crate) struct NodeCertificate {
+    pub chain: Vec<CertificateDer<'static>>,
+    pub key: PrivateKeyDer<'static>,
+}
+
+impl NodeCertificate {
+    /// Reads the files in `directory`. Docker renews them from time to time.
+    pub(crate) fn in_directory(directory: &Path, cas: &KnownCas) -> Result<Self, String> {
+        let mut chain = certificates(&directory.join(CERTIFICATE))?;
+        // Clients only know the digest of the CA.
+        chain.extend(cas.update(directory)?);
+        let path = directory.join(KEY);
+        let text = read(&path)?;
+        // A manager stores other keys in the headers of this file.
+        let bare: Zeroizing<String> =
+            Zeroizing::new(text.lines().filter(|line| !line.contains(':')).flat_map(|line| [line, "\n"]).collect());
+        let key = PrivateKeyDer::from_pem_slice(bare.as_bytes())
+            .map_err(|error| format!("{}: not a key, or the Swarm is locked: {error}", path.display()))?;
+        Ok(Self { chain, key })
+    }
+}
+
+fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
+    let text = read(path)?;
+    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+    match found {
+        Ok(found) if !found.is_empty() => Ok(found),
+        _ => Err(format!("{}: not a certificate", path.display())),
+    }
+}
+
+fn read(path: &Path) -> Result<Zeroizing<String>, String> {
+    let failed = |error: std::io::Error| format!("{}: {error}", path.display());
+    let mut text = Zeroizing::new(String::new());
+    let read =
+        fs::File::open(path).map_err(failed)?.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(failed)?;
+    if read as u64 > MAX_FILE_BYTES {
+        return Err(format!("{}: too large", path.display()));
+    }
+    Ok(text)
+}

@@ -1,0 +1,103 @@
+//! Verification that a server is a manager of the Swarm in the boot document.
+
+use std::sync::Arc;
+
+use kit_model::{CaDigest, SwarmPin};
+use rustls::client::WebPkiServerVerifier;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, DigitallySignedStruct, Error, OtherError, RootCertStore, SignatureScheme};
+use x509_parser::prelude::{FromDer as _, X509Certificate};
+
+/// Name and organizational unit that the Swarm's CA only gives to managers.
+pub(crate) const MANAGER: &str = "swarm-manager";
+
+/// Maximum number of certificates: that of the node, and those of its CA during a rotation.
+const MAX_SHOWN: usize = 8;
+
+/// Verifier of a manager's certificate.
+#[derive(Debug)]
+pub(crate) struct PinnedManager {
+    pub pin: SwarmPin,
+    pub provider: Arc<CryptoProvider>,
+}
+
+/// Reason why a certificate is refused.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct Untrusted(String);
+
+fn untrusted(why: impl Into<String>) -> Error {
+    Error::InvalidCertificate(CertificateError::Other(OtherError(Arc::new(Untrusted(why.into())))))
+}
+
+impl ServerCertVerifier for PinnedManager {
+    fn verify_server_cert(
+        &self,
+        shown: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        if others.len() >= MAX_SHOWN {
+            return Err(untrusted("it sent too many certificates"));
+        }
+        let mut roots = RootCertStore::empty();
+        for other in others.iter().filter(|other| self.pin.ca.contains(&CaDigest::of_der(other))) {
+            roots.add(other.clone().into_owned())?;
+        }
+        if roots.is_empty() {
+            return Err(untrusted(
+                "its CA does not match: it belongs to another Swarm, or the CA was rotated after this machine was created. In that \
+                 case, the machine is replaced",
+            ));
+        }
+        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), Arc::clone(&self.provider))
+            .build()
+            .map_err(|error| untrusted(error.to_string()))?;
+        let manager = ServerName::try_from(MANAGER).map_err(|error| untrusted(error.to_string()))?;
+        let verified = verifier.verify_server_cert(shown, others, &manager, ocsp, now)?;
+        let (_, certificate) = X509Certificate::from_der(shown).map_err(|error| untrusted(error.to_string()))?;
+        let subject = certificate.subject();
+        let mut units = subject.iter_organizational_unit().map(|unit| unit.as_str());
+        if units.next() != Some(Ok(MANAGER)) || units.next().is_some() {
+            return Err(untrusted("its certificate is not that of a manager"));
+        }
+        let mut swarms = subject.iter_organization().map(|swarm| swarm.as_str());
+        if swarms.next() != Some(Ok(self.pin.swarm.as_str())) || swarms.next().is_some() {
+            return Err(untrusted("its certificate belongs to another Swarm"));
+        }
+        let mut names = subject.iter_common_name().map(|name| name.as_str());
+        let name = names.next().and_then(Result::ok).unwrap_or_default();
+        let is_known = self.pin.managers.iter().any(|manager| manager.as_str() == name);
+        if !self.pin.managers.is_empty() && (!is_known || names.next().is_some()) {
+            return Err(untrusted(format!("node {name} was not a manager when this machine was created")));
+        }
+        Ok(verified)
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        _message: &[u8],
+        _certificate: &CertificateDer<'_>,
+        _signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        Err(untrusted("it does not support TLS 1.3"))
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let algorithms = &self.provider.signature_verification_algorithms;
+        rustls::crypto::verify_tls13_signature(message, certificate, signed, algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}

@@ -1,0 +1,241 @@
+//! Server side: a manager answers requests, with limits.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use rustls::ServerConfig;
+use rustls::crypto::ring;
+use rustls::server::NoServerSessionStorage;
+use rustls::version::TLS13;
+use thiserror::Error;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::time::{sleep, timeout};
+use tokio_rustls::TlsAcceptor;
+
+use super::certificate::{KnownCas, NodeCertificate};
+use super::program;
+use super::wire::{Answer, ReadError, Request, read_request, write_answer};
+
+/// Maximum number of open connections, with those that wait for a place: half of the usual limit of file descriptors.
+pub(super) const MAX_OPEN: usize = 512;
+
+/// Maximum number of requests that are answered at once: three times the number of machines that may join at once.
+pub(super) const MAX_REQUESTS: usize = 64;
+
+/// Maximum number of downloads at once. Each may take minutes, so they have places of their own.
+pub(super) const MAX_DOWNLOADS: usize = 64;
+
+/// Time for which a connection waits for a place. Its client has given up by then.
+const PLACE_WITHIN: Duration = Duration::from_secs(300);
+
+/// Maximum number of connections from one IP address. A machine needs one, and a second after a timeout.
+pub(super) const MAX_PER_IP: usize = 4;
+
+/// Timeout for the TLS handshake and the request.
+const REQUEST_WITHIN: Duration = Duration::from_secs(5);
+
+/// Timeout for the answer: some observations and a write, each with its own timeout.
+const ANSWER_WITHIN: Duration = Duration::from_secs(45);
+
+/// Timeout for sending the answer.
+const SENT_WITHIN: Duration = Duration::from_secs(5);
+
+/// Interval for reading the Swarm's CA without requests.
+const CA_EVERY: Duration = Duration::from_secs(60);
+
+/// Pause after a failed `accept`, for example without free file descriptors.
+const AFTER_FAILURE: Duration = Duration::from_millis(500);
+
+/// Decides about requests.
+#[async_trait]
+pub trait JoinHandler: Send + Sync {
+    /// Answers a request from the IP address `from`.
+    async fn answer(&self, request: Request, from: IpAddr) -> Answer;
+
+    /// Reports a connection without a valid request.
+    fn rejected(&self, from: IpAddr, why: Rejected);
+
+    /// True if connections from this IP address need none of the shared places, so that others cannot keep them out.
+    fn is_reserved(&self, _from: IpAddr) -> bool {
+        false
+    }
+
+    /// Returns the path of the `kitc` with this SHA-256, which new machines download. None if this manager does not have it.
+    fn program(&self, _sha256: &str) -> Option<PathBuf> {
+        None
+    }
+}
+
+/// Reason why a connection was rejected.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Rejected {
+    /// Docker has not written it yet, or this node is no manager.
+    #[error("cannot read the certificate of this node: {0}")]
+    NoCertificate(String),
+    /// The client does not speak TLS 1.3, or does not trust the certificate.
+    #[error("TLS handshake failed: {0}")]
+    NoTls(String),
+    /// The request exceeds the size limit of the protocol.
+    #[error("the request is too large")]
+    TooLarge,
+    /// The client connected, and sent no complete request in time.
+    #[error("no request within {} s", REQUEST_WITHIN.as_secs())]
+    TooSlow,
+    /// The request is not JSON of a known form.
+    #[error("invalid request: {0}")]
+    Invalid(String),
+    /// The client's address has used its share of connections.
+    #[error("more than {MAX_PER_IP} open connections")]
+    TooMany,
+    /// Addresses without a reserved place have used all shared connections.
+    #[error("other machines have {MAX_OPEN} open connections")]
+    Full,
+}
+
+impl Rejected {
+    /// Returns a stable code.
+    pub const fn code(&self) -> &'static str {
+        match self {
+            Self::NoCertificate(_) => "no-certificate",
+            Self::NoTls(_) => "no-tls",
+            Self::TooLarge => "too-large",
+            Self::TooSlow => "too-slow",
+            Self::Invalid(_) => "garbage",
+            Self::TooMany => "too-many-connections",
+            Self::Full => "full",
+        }
+    }
+}
+
+/// Serves requests on `listener` with the node's certificate in `certificates`. `handler` decides about them. Runs until it is dropped.
+pub async fn serve(listener: TcpListener, certificates: PathBuf, handler: Arc<dyn JoinHandler>) {
+    let [open, requests, downloads] = [MAX_OPEN, MAX_REQUESTS, MAX_DOWNLOADS].map(|max| Arc::new(Semaphore::new(max)));
+    let limits = Arc::new(ConnectionLimits::default());
+    let certificates: Arc<Path> = certificates.into();
+    let cas = Arc::new(KnownCas::default());
+    let mut answering = tokio::task::JoinSet::new();
+    loop {
+        while answering.try_join_next().is_some() {}
+        // The next request reports an error.
+        let _ = cas.update(&certificates);
+        let Ok(accepted) = timeout(CA_EVERY, listener.accept()).await else { continue };
+        let Ok((stream, from)) = accepted else {
+            sleep(AFTER_FAILURE).await;
+            continue;
+        };
+        let from = from.ip().to_canonical();
+        let Some(connection) = Connection::open(&limits, from) else {
+            handler.rejected(from, Rejected::TooMany);
+            continue;
+        };
+        let is_reserved = handler.is_reserved(from);
+        let Ok(permit) = (!is_reserved).then(|| Arc::clone(&open).try_acquire_owned()).transpose() else {
+            handler.rejected(from, Rejected::Full);
+            continue;
+        };
+        let (certificates, cas, handler) = (Arc::clone(&certificates), Arc::clone(&cas), Arc::clone(&handler));
+        let (requests, downloads) = (Arc::clone(&requests), Arc::clone(&downloads));
+        answering.spawn(async move {
+            let _held: (Connection, Option<OwnedSemaphorePermit>) = (connection, permit);
+            let is_download = program::is_http(&stream).await;
+            let places = if is_download { &downloads } else { &requests };
+            let _place = if is_reserved {
+                None
+            } else {
+                let Ok(place) = timeout(PLACE_WITHIN, places.acquire()).await else { return };
+                place.ok()
+            };
+            if is_download {
+                return program::serve(stream, &handler).await;
+            }
+            if let Err(why) = answer(stream, from, &certificates, &cas, &*handler).await {
+                handler.rejected(from, why);
+            }
+        });
+    }
+}
+
+async fn answer(
+    stream: TcpStream,
+    from: IpAddr,
+    certificates: &Path,
+    cas: &KnownCas,
+    handler: &dyn JoinHandler,
+) -> Result<(), Rejected> {
+    // Read for each connection, because Docker renews it.
+    let acceptor = acceptor(certificates, cas).map_err(Rejected::NoCertificate)?;
+    let received = timeout(REQUEST_WITHIN, async {
+        let mut stream = acceptor.accept(stream).await.map_err(|error| Rejected::NoTls(error.to_string()))?;
+        let request = read_request(&mut stream).await.map_err(|error| match error {
+            ReadError::TooLarge => Rejected::TooLarge,
+            error => Rejected::Invalid(error.to_string()),
+        })?;
+        Ok((stream, request))
+    });
+    let (mut stream, request) = received.await.map_err(|_| Rejected::TooSlow)??;
+    let answer = timeout(ANSWER_WITHIN, handler.answer(request, from)).await.unwrap_or_else(|_| Answer::Refused {
+        code: "no-answer".to_owned(),
+        message: "the manager timed out".to_owned(),
+        passes: true,
+    });
+    // If the machine is gone, it asks again.
+    let _ = timeout(SENT_WITHIN, async {
+        write_answer(&mut stream, answer).await?;
+        stream.shutdown().await
+    })
+    .await;
+    Ok(())
+}
+
+fn acceptor(certificates: &Path, cas: &KnownCas) -> Result<TlsAcceptor, String> {
+    let NodeCertificate { chain, key } = NodeCertificate::in_directory(certificates, cas)?;
+    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        .with_protocol_versions(&[&TLS13])
+        .and_then(|config| config.with_no_client_auth().with_single_cert(chain, key))
+        .map_err(|error| error.to_string())?;
+    // No session resumption.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(TlsAcceptor::from(Arc::new(config)))
+}
+
+/// Number of open connections of each IP address.
+#[derive(Default)]
+struct ConnectionLimits(Mutex<BTreeMap<IpAddr, usize>>);
+
+/// Open connection of an IP address. Dropping it frees its place.
+struct Connection {
+    limits: Arc<ConnectionLimits>,
+    from: IpAddr,
+}
+
+impl Connection {
+    /// Returns none if the address has too many connections.
+    fn open(limits: &Arc<ConnectionLimits>, from: IpAddr) -> Option<Self> {
+        let mut open = limits.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let count = open.entry(from).or_insert(0);
+        if *count >= MAX_PER_IP {
+            return None;
+        }
+        *count += 1;
+        Some(Self { limits: Arc::clone(limits), from })
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        let mut open = self.limits.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(count) = open.get_mut(&self.from) {
+            *count = count.saturating_sub(1);
+            if *count == 0 {
+                open.remove(&self.from);
+            }
+        }
+    }
+}

@@ -1,0 +1,314 @@
+//! Messages of the protocol: JSON with a length prefix.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::IpAddr;
+
+use kit_graph::{Script, SecretText, Secrets, Value};
+use kit_model::{Address, BootReport, ClusterUid, Generation, Nonce, ServiceOrders, Ticket};
+use kit_system::event_log::EventRecord;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use zeroize::Zeroizing;
+
+/// Maximum size of a request, in bytes.
+pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 10;
+
+/// The maximum size of an answer, in bytes: 64 secrets of the maximum size.
+const MAX_ANSWER_BYTES: usize = 4 << 20;
+
+/// Version of the format.
+const FORMAT: u32 = 1;
+
+/// Request of a new machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Request {
+    format: u32,
+    /// The cluster's ID.
+    pub uid: ClusterUid,
+    /// The member or slot.
+    pub address: Address,
+    /// The generation of the machine.
+    pub generation: Generation,
+    /// The join ticket.
+    pub ticket: Ticket,
+    /// Random number that identifies the machine in repeated requests.
+    pub nonce: Nonce,
+    /// The boot error, if the machine reports why it did not start Docker, instead of joining.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub found: Option<BootReport>,
+    /// True if it asks for the secrets that its `setup` reads, and does not join yet.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub secrets: bool,
+    /// Set if another manager asks for the events of this one after this time, in milliseconds since 1970.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub events_after: Option<u64>,
+}
+
+impl Request {
+    /// Returns a join request.
+    pub const fn new(uid: ClusterUid, address: Address, generation: Generation, ticket: Ticket, nonce: Nonce) -> Self {
+        Self {
+            format: FORMAT,
+            uid,
+            address,
+            generation,
+            ticket,
+            nonce,
+            found: None,
+            secrets: false,
+            events_after: None,
+        }
+    }
+
+    /// Converts to a report of a boot error.
+    pub fn reporting(self, found: BootReport) -> Self {
+        Self { found: Some(found), ..self }
+    }
+
+    /// Converts to a request for the events after a time.
+    pub fn for_events(self, after_wall_ms: u64) -> Self {
+        Self { events_after: Some(after_wall_ms), ..self }
+    }
+
+    /// Converts to a request for the secrets that `setup` reads.
+    pub fn for_secrets(self) -> Self {
+        Self { secrets: true, ..self }
+    }
+}
+
+/// Answer of a manager.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// The machine may join.
+    Granted(JoinGrant),
+    /// This manager is not the Swarm leader.
+    NotLeader {
+        /// The leader's IP address, if it is known.
+        leader: Option<IpAddr>,
+    },
+    /// The secrets that its `setup` reads, by name.
+    Secrets(Secrets),
+    /// The report was stored.
+    Stored,
+    /// Orders for the machine of a stateful service, as the answer to its report.
+    Orders(Box<ServiceOrders>),
+    /// The group's `health` script, while an update waits for its result on this machine.
+    HealthScript(Box<Script>),
+    /// Events of this manager, the oldest first.
+    Events(Vec<EventRecord>),
+    /// The request is refused.
+    Refused {
+        /// A stable code.
+        code: String,
+        /// The reason.
+        message: String,
+        /// True if a later request may succeed.
+        passes: bool,
+    },
+}
+
+/// Parameters for joining the Swarm.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct JoinGrant {
+    /// The Swarm's join token.
+    pub token: SecretText,
+    /// IP addresses of the managers.
+    pub managers: Vec<IpAddr>,
+    /// The IP address that the machine advertises.
+    pub ip: IpAddr,
+}
+
+/// An answer as it is sent. Only here are tokens and secrets in plain text, inside TLS.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case", deny_unknown_fields)]
+enum Message {
+    #[serde(rename = "welcome")]
+    Granted {
+        token: String,
+        managers: Vec<IpAddr>,
+        ip: IpAddr,
+    },
+    #[serde(rename = "not-here")]
+    NotLeader {
+        leader: Option<IpAddr>,
+    },
+    Secrets {
+        secrets: BTreeMap<String, String>,
+    },
+    #[serde(rename = "heard")]
+    Stored {},
+    Orders {
+        orders: Box<ServiceOrders>,
+    },
+    Health {
+        script: Value,
+    },
+    Events {
+        events: Vec<EventRecord>,
+    },
+    Refused {
+        code: String,
+        message: String,
+        passes: bool,
+    },
+}
+
+/// Reason why a message cannot be read.
+#[derive(Debug, Error)]
+pub(crate) enum ReadError {
+    #[error("the message is too large")]
+    TooLarge,
+    #[error("{0}")]
+    Invalid(String),
+    #[error("incomplete: {0}")]
+    Incomplete(io::Error),
+}
+
+pub(crate) async fn read_request(stream: &mut (impl AsyncRead + Unpin)) -> Result<Request, ReadError> {
+    let bytes = read(stream, MAX_REQUEST_BYTES).await?;
+    // The error must not repeat the data, which may be a ticket.
+    let request: Request = serde_json::from_slice(&bytes)
+        .map_err(|error| ReadError::Invalid(format!("JSON error at character {}", error.column())))?;
+    if request.format != FORMAT {
+        return Err(ReadError::Invalid(format!("expected format {FORMAT}, found {}", request.format)));
+    }
+    Ok(request)
+}
+
+pub(crate) async fn write_request(stream: &mut (impl AsyncWrite + Unpin), request: &Request) -> io::Result<()> {
+    write(stream, &Zeroizing::new(serde_json::to_vec(request)?)).await
+}
+
+pub(crate) async fn read_answer(stream: &mut (impl AsyncRead + Unpin)) -> Result<Answer, ReadError> {
+    let bytes = read(stream, MAX_ANSWER_BYTES).await?;
+    let message = serde_json::from_slice(&bytes)
+        .map_err(|error| ReadError::Invalid(format!("JSON error at character {}", error.column())))?;
+    Ok(match message {
+        Message::Granted { token, managers, ip } => {
+            Answer::Granted(JoinGrant { token: SecretText::new(token), managers, ip })
+        }
+        Message::NotLeader { leader } => Answer::NotLeader { leader },
+        Message::Secrets { secrets } => {
+            Answer::Secrets(secrets.into_iter().map(|(name, text)| (name, SecretText::new(text))).collect())
+        }
+        Message::Stored {} => Answer::Stored,
+        Message::Orders { orders } => Answer::Orders(orders),
+        Message::Health { script: Value::Script(script) } => Answer::HealthScript(script),
+        Message::Health { .. } => return Err(ReadError::Invalid("expected a script".to_owned())),
+        Message::Events { events } => Answer::Events(events),
+        Message::Refused { code, message, passes } => Answer::Refused { code, message, passes },
+    })
+}
+
+pub(crate) async fn write_answer(stream: &mut (impl AsyncWrite + Unpin), answer: Answer) -> io::Result<()> {
+    let message = match answer {
+        Answer::Granted(JoinGrant { token, managers, ip }) => {
+            Message::Granted { token: token.expose().to_owned(), managers, ip }
+        }
+        Answer::NotLeader { leader } => Message::NotLeader { leader },
+        Answer::Secrets(secrets) => {
+            let exposed = secrets.iter().map(|(name, text)| (name.to_owned(), text.expose().to_owned()));
+            Message::Secrets { secrets: exposed.collect() }
+        }
+        Answer::Stored => Message::Stored {},
+        Answer::Orders(orders) => Message::Orders { orders },
+        Answer::HealthScript(script) => Message::Health { script: Value::Script(script) },
+        Answer::Events(events) => Message::Events { events },
+        Answer::Refused { code, message, passes } => Message::Refused { code, message, passes },
+    };
+    let bytes = Zeroizing::new(serde_json::to_vec(&message)?);
+    match message {
+        Message::Granted { token, .. } => drop(Zeroizing::new(token)),
+        Message::Secrets { secrets } => secrets.into_values().for_each(|text| drop(Zeroizing::new(text))),
+        Message::NotLeader { .. }
+        | Message::Stored {}
+        | Message::Orders { .. }
+        | Message::Health { .. }
+        | Message::Events { .. }
+        | Message::Refused { .. } => {}
+    }
+    write(stream, &bytes).await
+}
+
+async fn read(stream: &mut (impl AsyncRead + Unpin), max: usize) -> Result<Zeroizing<Vec<u8>>, ReadError> {
+    let length = stream.read_u32().await.map_err(ReadError::Incomplete)?;
+    // No memory is allocated for a message that is too large.
+    let length = usize::try_from(length).ok().filter(|length| *length <= max).ok_or(ReadError::TooLarge)?;
+    let mut bytes = Zeroizing::new(vec![0; length]);
+    stream.read_exact(&mut bytes).await.map_err(ReadError::Incomplete)?;
+    Ok(bytes)
+}
+
+async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
+    stream.write_u32(length).await?;
+    stream.write_all(bytes).await?;
+    stream.flush().await
+}
+
+#[cfg(test)]
+mod tests {
+    use kit_model::TicketKey;
+
+    use super::*;
+
+    fn request() -> Request {
+        let (uid, address, generation) = ("u".into(), "managers.m2".into(), Generation(4));
+        let ticket = Ticket::of(&TicketKey::new([1; 32]), &uid, &address, generation);
+        Request::new(uid, address, generation, ticket, Nonce::new([2; 16]))
+    }
+
+    #[tokio::test]
+    async fn messages_round_trip() {
+        let mut wire = Vec::new();
+        write_request(&mut wire, &request()).await.unwrap();
+        assert_eq!(read_request(&mut wire.as_slice()).await.unwrap(), request());
+        let grant = JoinGrant {
+            token: SecretText::new("SWMTKN-1-x".to_owned()),
+            managers: vec![[10, 0, 0, 1].into()],
+            ip: [10, 0, 0, 2].into(),
+        };
+        let refused = Answer::Refused { code: "too-late".to_owned(), message: "why".to_owned(), passes: false };
+        let secrets = [("token".to_owned(), SecretText::new("SWMTKN \"\n".to_owned()))].into_iter().collect();
+        for answer in [Answer::Granted(grant), Answer::Secrets(secrets), Answer::NotLeader { leader: None }, refused] {
+            let mut wire = Vec::new();
+            write_answer(&mut wire, answer.clone()).await.unwrap();
+            assert_eq!(read_answer(&mut wire.as_slice()).await.unwrap(), answer);
+            assert!(!format!("{answer:?}").contains("SWMTKN"));
+        }
+    }
+
+    #[tokio::test]
+    async fn invalid_requests_are_refused_without_their_text() {
+        let valid = serde_json::to_value(request()).unwrap();
+        let with = |name: &str, value: serde_json::Value| {
+            let mut other = valid.clone();
+            other[name] = value;
+            other.to_string()
+        };
+        for wrong in [
+            "".to_owned(),
+            "{".to_owned(),
+            "[]".to_owned(),
+            with("format", 2.into()),
+            with("more", 1.into()),
+            with("ticket", "hunter2".into()),
+            with("nonce", "hunter2".into()),
+            with("generation", (-1).into()),
+        ] {
+            let mut wire = u32::try_from(wrong.len()).unwrap().to_be_bytes().to_vec();
+            wire.extend_from_slice(wrong.as_bytes());
+            let Err(ReadError::Invalid(why)) = read_request(&mut wire.as_slice()).await else {
+                panic!("{wrong} was accepted")
+            };
+            assert!(!why.contains("hunter2"), "{why}");
+        }
+        let endless = [&u32::MAX.to_be_bytes()[..], &[b'x'; 64]].concat();
+        assert!(matches!(read_request(&mut endless.as_slice()).await, Err(ReadError::TooLarge)));
+        let torn = [&100u32.to_be_bytes()[..], b"{"].concat();
+        assert!(matches!(read_request(&mut torn.as_slice()).await, Err(ReadError::Incomplete(_))));
+    }
+}

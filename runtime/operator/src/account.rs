@@ -1,0 +1,173 @@
+//! Progress of a cluster as its provider shows it, without access to the Swarm. The tag of a manager's volume shows that its node joined: the
+//! Swarm leader writes it once the node is ready.
+
+use std::time::Duration;
+
+use kit_model::{Address, Inventory, Machine, MachineState, Role, Spec};
+use kit_provider::Revision;
+use kit_system::{OperatorError, codes};
+use tokio::time::{Instant, sleep};
+
+use crate::follow::targets_of;
+use crate::lost::Lost;
+use crate::{Operator, Progress};
+
+/// Interval between checks. The managers share the account's request limits.
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+impl Operator {
+    /// Returns true if the Swarm was initialized, by the tags of the volumes.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn is_formed(&self) -> Result<bool, OperatorError> {
+        match self.cluster_claim().await? {
+            None => Ok(false),
+            Some(cluster_claim) => Ok(kit_planner::is_formed(&self.list(&cluster_claim.uid, None).await?)),
+        }
+    }
+
+    /// Returns the error of a command that needs the committed revision, when only the provider can be reached.
+    pub async fn needs_a_manager(&self, spec: &Spec) -> OperatorError {
+        let cluster = self.connection.cluster();
+        let why =
+            format!("cannot compare the file with cluster {cluster}: only its managers know the committed revision");
+        let causes = self.reach_for(Some(spec)).await.err().map(|error| error.causes).unwrap_or_default();
+        OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
+            "nothing was committed. `kitc explain KIT8030` says what a login needs; `kitc recover` starts managers that are down",
+        )
+    }
+
+    /// Waits until all resources and machines exist, and the managers have joined the Swarm.
+    ///
+    /// # Errors
+    /// If it takes longer than `time_limit`, a machine has another revision, or the managers only know a part of this one.
+    pub async fn wait_through_provider(
+        &self,
+        revision: &Revision,
+        time_limit: Duration,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        if self.check_managers_have_revision(revision).await.is_err() {
+            self.follow_through_provider(&self.initial_revision(revision)?.spec, time_limit, progress).await?;
+            self.check_managers_have_revision(revision).await?;
+        }
+        self.follow_through_provider(&revision.spec, time_limit, progress).await
+    }
+
+    /// Checks that the managers know all of `revision`, as far as the provider shows that.
+    ///
+    /// # Errors
+    /// If the first manager only got a part of it, and another group has no machine yet: then the rest was not committed.
+    pub async fn check_managers_have_revision(&self, revision: &Revision) -> Result<(), OperatorError> {
+        if self
+            .initial_revision(revision)
+            .is_ok_and(|initial_revision| initial_revision.spec.revision == revision.spec.revision)
+        {
+            return Ok(());
+        }
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let inventory = self.list(&cluster_claim.uid, Some(&revision.spec)).await?;
+        let mut groups = revision.spec.groups.values().filter(|group| group.count > 0);
+        if groups.all(|group| inventory.machines.iter().any(|machine| machine.ownership.address.group() == group.name))
+        {
+            return Ok(());
+        }
+        let why = format!(
+            "{} has only its managers so far: the whole configuration does not fit into the user data of the first machine",
+            self.connection.cluster()
+        );
+        Err(OperatorError::new(codes::BEGUN_IN_PART, why).with_help(
+            "to create the other groups, run the same command again on a computer that can log in to a manager",
+        ))
+    }
+
+    async fn follow_through_provider(
+        &self,
+        spec: &Spec,
+        time_limit: Duration,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        let deadline = Instant::now() + time_limit;
+        let total = targets_of(spec);
+        let mut lost = Lost::default();
+        loop {
+            let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+            let waits = match self.list(&cluster_claim.uid, Some(spec)).await {
+                Ok(inventory) => match missing_parts(spec, &inventory) {
+                    Ok(missing_parts) if missing_parts.is_empty() => {
+                        progress.waiting(total, total, "done");
+                        return Ok(());
+                    }
+                    Ok(missing_parts) => {
+                        let (address, why) = &missing_parts[0];
+                        let text = format!("{address}: {why}");
+                        progress.waiting(total.saturating_sub(missing_parts.len()), total, &text);
+                        if let Err(error) = self.recover_if_lost(spec, &mut lost, progress).await {
+                            progress.waits_for(&error.in_one_line());
+                        }
+                        text
+                    }
+                    Err(address) => {
+                        let why = format!("the machine of {address} was created from another revision");
+                        return Err(OperatorError::new(codes::NO_MANAGER_ANSWERS, why)
+                            .with_help("run the same command again on a computer that can log in to a manager"));
+                    }
+                },
+                Err(error) => {
+                    progress.waits_for(&error.in_one_line());
+                    error.in_one_line()
+                }
+            };
+            if Instant::now() >= deadline {
+                let why = format!("the cluster is not up to date after {} s: {waits}", time_limit.as_secs());
+                return Err(OperatorError::new(codes::NOT_CONVERGED, why)
+                    .with_help("the managers continue; `kitc status` shows the reason"));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+/// Returns everything that is missing or not ready. An error has the address of a machine from another revision.
+fn missing_parts(spec: &Spec, inventory: &Inventory) -> Result<Vec<(Address, String)>, Address> {
+    let mut missing_parts = Vec::new();
+    for resource in &spec.resources {
+        if !inventory.resources.iter().any(|live| live.address == resource.address && live.ready) {
+            missing_parts.push((resource.address.clone(), "not created yet".to_owned()));
+        }
+    }
+    for group in spec.groups.values() {
+        let slots = (1..=group.count).map(|slot| Address::of_slot(&group.name, slot));
+        let addresses: Vec<Address> = if group.members.is_empty() { slots.collect() } else { group.members.clone() };
+        for address in addresses {
+            let live: Vec<&Machine> =
+                inventory.machines_of(&address).filter(|machine| !machine.state.is_terminal()).collect();
+            let why = match live.as_slice() {
+                [] => Some("no machine yet".to_owned()),
+                [machine] if spec.content_of(&address) != Some(&machine.ownership.content) => return Err(address),
+                [machine] if machine.state != MachineState::Running => {
+                    Some(format!("machine {} {}", machine.id, kit_planner::machine_state(machine.state)))
+                }
+                [machine] => {
+                    let wants = spec.members.get(&address).is_some_and(|member| member.volume.is_some());
+                    let volume = inventory.volume_of(&address);
+                    let holds = volume
+                        .and_then(|volume| volume.holder())
+                        .is_some_and(|holder| holder.attached && holder.machine == machine.id);
+                    match volume {
+                        _ if !wants => None,
+                        // Only a manager's volume has the tag.
+                        Some(volume) if holds && (volume.formed || group.role != Role::Manager) => None,
+                        Some(_) if holds => Some("node has not joined the Swarm yet".to_owned()),
+                        _ => Some("volume is not attached yet".to_owned()),
+                    }
+                }
+                [_, _] if address.slot().is_some() => return Err(address),
+                several => Some(format!("{} machines are running", several.len())),
+            };
+            missing_parts.extend(why.map(|why| (address, why)));
+        }
+    }
+    Ok(missing_parts)
+}

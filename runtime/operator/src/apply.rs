@@ -1,0 +1,579 @@
+//! Applies a revision: creates a new cluster, or commits a change to a running one.
+//!
+//! The operator creates the cluster's claim, the declared resources, the managers' volumes and the first manager. Once that has initialized
+//! the Swarm, the controllers create everything else. Rollbacks, pause, resume and destruction are commits too.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use kit_controller::{describe_failure, logged, spec_of};
+use kit_graph::{Graph, Instance};
+use kit_model::{
+    Action, Address, Authority, Call, CallError, CallId, ClusterClaim, ClusterState, ClusterUid, Commit, Condition,
+    ErrorClass, Generation, Inventory, MachineId, Outcome, Plan, RevisionId, Snapshot, Spec, Step, StoreError, Token,
+    Volume, VolumeSource,
+};
+use kit_planner::{ChangeRefused, LeaseGuard, Resume, RetryTracker};
+use kit_provider::{Revision, damaged};
+use kit_swarm::failpoints::{Point, fail_point};
+use kit_system::random::random_uid;
+use kit_system::{OperatorError, codes};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::author::author;
+use crate::boots::BootWatch;
+use crate::change::Changed;
+use crate::follow::targets_of;
+use crate::{Operator, Progress, Reached, Route};
+
+/// Interval at which the first manager is asked for the error of its boot.
+const BOOT_CHECK_EVERY: Duration = Duration::from_secs(10);
+
+/// Result of the creation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Bootstrapped {
+    /// The cluster's ID.
+    pub uid: ClusterUid,
+    /// True if this process created the first manager, which then initialized the Swarm with the given revision.
+    pub created_first_manager: bool,
+}
+
+/// Creation of a cluster.
+impl Operator {
+    /// Claims the cluster's name, or returns the existing claim.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn claim(&self) -> Result<ClusterClaim, OperatorError> {
+        if let Some(cluster_claim) = self.cluster_claim().await? {
+            return Ok(cluster_claim);
+        }
+        let uid = random_uid().map_err(|error| {
+            OperatorError::new(codes::STATE_UNREADABLE, format!("cannot read a random ID from the kernel: {error}"))
+        })?;
+        self.call_provider(self.connection.provider().claim_cluster(self.connection.cluster(), uid)).await
+    }
+
+    /// Creates the cluster until its first manager has initialized the Swarm. May be interrupted and repeated, also by several operators at once.
+    ///
+    /// # Errors
+    /// If the provider refuses permanently, or the Swarm is not initialized within `timeout`.
+    pub async fn bootstrap(
+        &self,
+        revision: &Revision,
+        timeout: Duration,
+        progress: &dyn Progress,
+    ) -> Result<Bootstrapped, OperatorError> {
+        let revision = &self.initial_revision(revision)?;
+        if let Some(bootstrap) = self.connection.bootstrap() {
+            bootstrap.prepare(revision, &|line| progress.step(line)).await?;
+        }
+        self.prepare_hosts(&revision.spec, progress).await?;
+        let uid = self.claim().await?.uid;
+        let deadline = Instant::now() + timeout;
+        let total = targets_of(&revision.spec);
+        let mut waits_for = String::new();
+        let mut is_prepared = false;
+        let mut created_first_manager = false;
+        let (mut boot_error, mut next_boot_check) = (None, Instant::now() + BOOT_CHECK_EVERY);
+        let (mut attempts, mut boots) = (RetryTracker::default(), BootWatch::default());
+        loop {
+            match self.list(&uid, Some(&revision.spec)).await {
+                // Checked before each request: once the Swarm is initialized, the operator creates nothing more.
+                Ok(inventory) if kit_planner::is_formed(&inventory) => {
+                    if let Some(store) = self.connection.provider().secret_store().filter(|_| is_prepared) {
+                        // The first manager usually deleted them already. After an error, they are deleted with the cluster.
+                        let _ = store.forget_secrets(&uid).await;
+                    }
+                    return Ok(Bootstrapped { uid, created_first_manager });
+                }
+                Ok(inventory) => {
+                    if let (false, Some(seed)) = (is_prepared, revision.spec.seed()) {
+                        self.prepare_first_manager(&seed.address, revision).await?;
+                        is_prepared = true;
+                    }
+                    let now = self.connection.clock_now();
+                    let mut plan = kit_planner::bootstrap(&revision.spec, &uid, &inventory, &mut attempts, now);
+                    // The operator may have corrected the file since an earlier attempt, such as the addresses in a firewall.
+                    let changes = kit_planner::update_resources(&revision.spec, &revision.spec, &uid, &inventory).steps;
+                    let is_change = |step: &Step| matches!(step.action, Action::CreateResource { changes: true, .. });
+                    plan.steps.splice(..0, changes.into_iter().filter(is_change));
+                    // Members count once they are ready, which is later.
+                    let done = inventory.resources.iter().filter(|live| live.ready).count();
+                    let mut sends = false;
+                    for step in &plan.steps {
+                        // A request that was sent shortly before does not block the others.
+                        sends = self.bootstrap_step(&uid, step, &mut attempts, progress, &mut waits_for).await?;
+                        if sends {
+                            created_first_manager |= matches!(step.action, Action::CreateMachine(_));
+                            break;
+                        }
+                    }
+                    if plan.steps.is_empty() {
+                        waits_for = first_condition(&plan, &inventory).unwrap_or(waits_for);
+                        if self.connection.route() == Route::ProviderOnly {
+                            boot_error = self.watch_boots(&revision.spec, &inventory, &mut boots, progress).await?;
+                        } else if Instant::now() >= next_boot_check && !self.has_hosts() {
+                            boot_error = self.first_boot_error(&plan).await;
+                            next_boot_check = Instant::now() + BOOT_CHECK_EVERY;
+                        }
+                        waits_for = boot_error.clone().unwrap_or(waits_for);
+                    }
+                    if !sends {
+                        progress.waiting(done.min(total), total, &self.translate(&waits_for));
+                    }
+                    // The next step follows at once. The same one is repeated only after a pause, because listings may lag.
+                    if sends && Instant::now() < deadline {
+                        continue;
+                    }
+                }
+                Err(error) => waits_for = error.in_one_line(),
+            }
+            if Instant::now() >= deadline {
+                let message = format!(
+                    "the Swarm of {} was not initialized within {} s (--timeout)",
+                    self.connection.cluster(),
+                    timeout.as_secs()
+                );
+                let waits_for = self.translate(&waits_for);
+                return Err(OperatorError::new(codes::NOT_FORMED, format!("{message}; waiting for {waits_for}"))
+                    .with_help(if self.connection.route() == Route::ProviderOnly {
+                        "run the same command again to continue; if the first manager runs, `kitc logs MEMBER` shows its boot"
+                    } else {
+                        "run the same command again to continue"
+                    }));
+            }
+            sleep(self.connection.poll_interval()).await;
+        }
+    }
+
+    /// Returns the revision to create the cluster with: `revision`, or the part of it that fits into the request for the first machine.
+    pub(crate) fn initial_revision(&self, revision: &Revision) -> Result<Revision, OperatorError> {
+        let Err(too_large) = self.check_size(revision) else { return Ok(revision.clone()) };
+        let managers = revision.managers_only()?;
+        let Err(why) = self.check_size(&managers) else { return Ok(managers) };
+        let has_other_groups = managers.spec.revision != revision.spec.revision;
+        let why = if has_other_groups { format!("{why}, even with only the group of managers") } else { too_large };
+        Err(kit_provider::invalid_settings(&revision.spec.provider.kind, why))
+    }
+
+    fn check_size(&self, revision: &Revision) -> Result<(), String> {
+        // As long as a real ID, and with more different characters, so that it compresses worse.
+        let uid = ClusterUid::from("7dzf3k52-w86b-49xq-b3h5-0cpf8nv2ay17");
+        let seed = revision.spec.seed().and_then(|seed| {
+            let token = Token::of_generation(&uid, &seed.address, Generation(0));
+            kit_planner::machine_request(&uid, &revision.spec, &seed.address, Generation(0), token)
+        });
+        seed.zip(self.connection.bootstrap())
+            .map_or(Ok(()), |(seed, bootstrap)| bootstrap.check_size(&seed, &revision.bytes))
+    }
+
+    /// Prepares what the first manager needs to initialize the Swarm with `revision`.
+    async fn prepare_first_manager(&self, seed: &Address, revision: &Revision) -> Result<(), OperatorError> {
+        match (self.connection.bootstrap(), self.connection.route()) {
+            (Some(bootstrap), route) => {
+                bootstrap.finish_claim(revision).await?;
+                if route == Route::ProviderOnly {
+                    self.note_first_revision(&revision.spec.revision);
+                }
+                Ok(())
+            }
+            (None, Route::Simulated) => self.connection.cache_first_revision(seed, revision).await,
+            (None, _) => {
+                let cluster = self.connection.cluster();
+                let why = format!("cannot create {seed} as the first manager: cluster {cluster} already has managers");
+                Err(OperatorError::new(codes::CANNOT_APPLY, why))
+            }
+        }
+    }
+
+    /// Asks the running machine of the first manager for the error of its boot. It has no leader to report that to.
+    async fn first_boot_error(&self, plan: &Plan) -> Option<String> {
+        let joining = plan.blocked.iter().find(|blocked| matches!(blocked.reason, Condition::Joining { .. }))?;
+        let address = joining.address.as_ref()?;
+        let answer = timeout(BOOT_CHECK_EVERY, self.connection.run_kitc(address, &["boot", "--last-error"])).await;
+        let why = serde_json::from_slice::<Option<String>>(&answer.ok()?.ok()?).ok()??;
+        Some(format!("{address}: {}", Condition::BootFailed { why }))
+    }
+
+    /// Returns the error of an operator that found no cluster to change, when another one created it first, as `revision`.
+    #[must_use]
+    pub fn formed_by_another(&self, revision: &RevisionId) -> OperatorError {
+        let why =
+            format!("another process created {} first, as revision {}", self.connection.cluster(), revision.short());
+        OperatorError::new(codes::BASE_MOVED, why)
+            .with_help("run the same command again: it shows the changes and commits them")
+    }
+
+    /// Sends a step, and sets `waits_for`. Returns false if it was sent shortly before.
+    async fn bootstrap_step(
+        &self,
+        uid: &ClusterUid,
+        step: &Step,
+        attempts: &mut RetryTracker,
+        progress: &dyn Progress,
+        waits_for: &mut String,
+    ) -> Result<bool, OperatorError> {
+        let Some(outcome) = self.send(uid, step, attempts, progress).await else { return Ok(false) };
+        if let Outcome::Refused(error) = &outcome
+            && (matches!(error.class, ErrorClass::Fatal | ErrorClass::Conflict)
+                || self.connection.provider().remedy(&error.code).is_some())
+        {
+            let refusal = self.with_remedy(step_refused(step, error), &error.code);
+            return Err(OperatorError { message: self.translate(&refusal.message), ..refusal });
+        }
+        *waits_for = format!("{}: {}", step.address, step.action.verb());
+        if let Some(failure) = describe_failure(&outcome) {
+            waits_for.push_str(&format!(": {failure}"));
+            sleep(self.connection.poll_interval()).await;
+        }
+        Ok(true)
+    }
+}
+
+/// Returns the first condition of a plan without steps.
+fn first_condition(plan: &Plan, inventory: &Inventory) -> Option<String> {
+    plan.blocked.first().map(|blocked| match &blocked.address {
+        Some(address) => {
+            format!(
+                "{address}: {}",
+                kit_planner::host_problem(inventory, address).unwrap_or_else(|| blocked.reason.to_string())
+            )
+        }
+        None => blocked.reason.to_string(),
+    })
+}
+
+/// Number of the next call of this process.
+static NEXT_CALL: AtomicU64 = AtomicU64::new(1);
+
+/// Requests that the operator's process sends: to create, recover or destroy a cluster.
+impl Operator {
+    /// Returns a request with the operator's authority.
+    pub(crate) fn call(&self, address: &Address, action: Action) -> Call {
+        Call {
+            id: CallId(NEXT_CALL.fetch_add(1, Ordering::Relaxed)),
+            address: address.clone(),
+            authority: Authority::Operator,
+            not_after_boot_ms: self.connection.clock_now().boot_ms.saturating_add(self.connection.policy().lease_ms),
+            action,
+        }
+    }
+
+    /// Sends one step once, and reports it. None if the same step was sent shortly before: the next listing shows its result.
+    pub(crate) async fn send(
+        &self,
+        uid: &ClusterUid,
+        step: &Step,
+        attempts: &mut RetryTracker,
+        progress: &dyn Progress,
+    ) -> Option<Outcome> {
+        let now = self.connection.clock_now();
+        attempts.may_send(&step.address, &step.action, now).ok()?;
+        progress.step(&self.translate(&format!("{}: {} ({})", step.address, step.action.verb(), step.why)));
+        let policy = self.connection.policy();
+        let call = self.call(&step.address, step.action.clone());
+        let lease_guard = LeaseGuard::operator();
+        let admission = || {
+            let admitted = lease_guard.admit(&call, &policy, self.connection.clock_now());
+            if admitted.is_ok() {
+                fail_point(Point::OperatorCallAdmitted, call.action.verb());
+            }
+            admitted.map_err(|refusal| refusal.to_string())
+        };
+        let provider = self.connection.provider();
+        attempts.sent(&call, now, &policy);
+        let send = async {
+            timeout(self.time_limit(), provider.send(uid, &call, &admission))
+                .await
+                .unwrap_or_else(|_| Outcome::Unknown("the provider did not answer in time".to_owned()))
+        };
+        let outcome = logged(&call, send).await;
+        fail_point(Point::OperatorCallAnswered, call.action.verb());
+        attempts.answered(&call, &outcome, self.connection.clock_now(), &policy);
+        if let Some(failure) = describe_failure(&outcome) {
+            progress.step(&self.translate(&format!("{}: {}: {failure}", step.address, step.action.verb())));
+        }
+        Some(outcome)
+    }
+}
+
+/// Returns an error if a step can never succeed.
+pub(crate) fn check_not_fatal(step: &Step, outcome: Option<&Outcome>) -> Result<(), OperatorError> {
+    match outcome {
+        Some(Outcome::Refused(error)) if error.class == ErrorClass::Fatal => Err(step_refused(step, error)),
+        _ => Ok(()),
+    }
+}
+
+/// Converts a refused step to the error of the command.
+pub(crate) fn step_refused(step: &Step, error: &CallError) -> OperatorError {
+    let message = format!("{}: cannot {}: {error}", step.address, step.action.verb());
+    OperatorError::new(codes::PROVIDER_SILENT, message)
+}
+
+/// Commits.
+impl Operator {
+    /// Commits `new`, which was planned against the revision `base`. Its new and changed resources are ready before.
+    ///
+    /// # Errors
+    /// If another revision is committed by now, the change is not allowed, or no manager answers.
+    pub async fn commit(
+        &self,
+        base: &RevisionId,
+        new: &Revision,
+        progress: &dyn Progress,
+    ) -> Result<Changed, OperatorError> {
+        let reached = self.reach_for(Some(&new.spec)).await?;
+        let committed = self.spec_at(&reached, base).await?;
+        let provider = self.connection.provider();
+        let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
+        let commits = |cluster_state: &ClusterState| {
+            kit_planner::commit_revision(cluster_state, base, &committed, &new.spec, &can_change)
+        };
+        if reached.cluster_state.as_ref().is_some_and(|cluster_state| commits(&cluster_state.value).is_ok()) {
+            self.prepare_hosts(&new.spec, progress).await?;
+            self.update_resources(&committed, &new.spec.at_maximum(), progress).await?;
+        }
+        let commit = Commit { by: author(), at_wall_ms: self.connection.clock_now().wall_ms };
+        self.change_state(Some(&committed), Some((&new.spec.revision, &new.bytes)), &|cluster_state| {
+            match commits(cluster_state) {
+                Ok(next) => Ok(next.signed(commit.clone())),
+                // Committed before, possibly by an earlier attempt whose answer was lost.
+                Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
+                Err(ChangeRefused::BaseMoved { .. }) if cluster_state.revision == new.spec.revision => {
+                    Ok(cluster_state.clone())
+                }
+                Err(refusal) => Err(refused(refusal)),
+            }
+        })
+        .await
+    }
+
+    /// Adds the rights that the managers need for this version and for the machines of `spec`. Returns the role whose rights changed. Does nothing on
+    /// a manager, which cannot change its own rights.
+    ///
+    /// # Errors
+    /// If the provider does not answer, or the operator lacks the right.
+    pub async fn update_iam_policy(&self, spec: &Spec) -> Result<Option<String>, OperatorError> {
+        match self.connection.provider().permissions() {
+            Some(permissions) if self.connection.route() != Route::OnManager => {
+                self.call_provider(permissions.update_permissions(spec)).await
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Returns the revision that a rollback restores.
+    ///
+    /// # Errors
+    /// If no manager answers, or the revision does not exist.
+    pub async fn rollback_target(
+        &self,
+        spec: Option<&Spec>,
+        wanted: Option<&str>,
+    ) -> Result<RevisionId, OperatorError> {
+        let reached = self.reach_for(spec).await?;
+        let cluster_state = reached.cluster_state.ok_or_else(|| self.not_formed())?.value;
+        kit_planner::rollback_target(&cluster_state, wanted).map_err(refused)
+    }
+
+    /// Returns a stored revision. A rollback commits it again.
+    ///
+    /// # Errors
+    /// If no manager answers, or it cannot be read.
+    pub async fn stored_revision(&self, revision: &RevisionId) -> Result<Revision, OperatorError> {
+        let reached = self.reach_for(None).await?;
+        let bytes = self.revision_at(&reached, revision).await?;
+        let spec = spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?;
+        Ok(Revision { spec: Arc::new(spec), bytes })
+    }
+
+    /// Returns the committed revision and its graph.
+    ///
+    /// # Errors
+    /// If no manager answers, nothing was committed yet, or it cannot be read.
+    pub async fn committed_graph(&self) -> Result<(RevisionId, Graph), OperatorError> {
+        let reached = self.reach_for(None).await?;
+        let revision = reached.cluster_state.as_ref().ok_or_else(|| self.not_formed())?.value.revision.clone();
+        let bytes = self.revision_at(&reached, &revision).await?;
+        let graph = Graph::from_bytes(&bytes).map_err(|error| damaged(&revision, &error.to_string()))?;
+        Ok((revision, graph))
+    }
+
+    /// Returns the committed revision and its graph. While no manager answers, returns the last one that this machine knows, which may be outdated.
+    pub async fn last_known_graph(&self) -> Option<(RevisionId, Graph)> {
+        if let Ok(committed) = self.committed_graph().await {
+            return Some(committed);
+        }
+        let (cluster_state, bytes) = self.cached_revision(&self.cluster_claim().await.ok()??.uid).await?;
+        Some((cluster_state.value.revision, Graph::from_bytes(&bytes).ok()?))
+    }
+
+    /// Pauses all changes and repairs. The operator's name is added to the reason.
+    ///
+    /// # Errors
+    /// If no manager answers, or the cluster is being destroyed.
+    pub async fn pause(&self, spec: Option<&Spec>, why: Option<&str>) -> Result<Changed, OperatorError> {
+        let by = author();
+        // A long reason is shortened, so that the name fits.
+        let room = kit_planner::MAX_PAUSE_REASON_CHARS.saturating_sub(by.chars().count() + " ()".len());
+        let cut = |why: &str| why.chars().take(room).collect::<String>();
+        let why = why.map_or_else(|| format!("no reason is_prepared ({by})"), |why| format!("{} ({by})", cut(why)));
+        self.change_state(spec, None, &|cluster_state| kit_planner::pause(cluster_state, &why).map_err(refused)).await
+    }
+
+    /// Continues after a pause or failures.
+    ///
+    /// # Errors
+    /// If no manager answers, an address does not exist, or the cluster is being destroyed.
+    pub async fn resume(&self, spec: Option<&Spec>, what: &Resume) -> Result<Changed, OperatorError> {
+        let reached = self.reach_for(spec).await?;
+        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let committed = self.spec_at(&reached, &cluster_state.revision).await?;
+        self.change_state(spec, None, &|cluster_state| {
+            kit_planner::resume(cluster_state, &committed, what).map_err(refused)
+        })
+        .await
+    }
+
+    /// Orders a new machine for `address`, or a new volume with the data of `snapshot`. The leader carries it out.
+    ///
+    /// # Errors
+    /// If no manager answers, the member does not exist or cannot be replaced, or the cluster is being destroyed.
+    pub async fn order(&self, address: &Address, source: Option<&VolumeSource>) -> Result<Changed, OperatorError> {
+        let reached = self.reach_for(None).await?;
+        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let committed = self.spec_at(&reached, &cluster_state.revision).await?;
+        self.change_state(None, None, &|cluster_state| {
+            kit_planner::order(cluster_state, &committed, address, source).map_err(refused)
+        })
+        .await
+    }
+
+    /// Returns the snapshots of a member's volumes, and its retired volumes, each the newest first.
+    ///
+    /// # Errors
+    /// If the provider does not answer, or the cluster or the member does not exist, or it has neither.
+    pub async fn restore_sources(&self, address: &Address) -> Result<(Vec<Snapshot>, Vec<Volume>), OperatorError> {
+        let known = self.last_known_graph().await.and_then(|(_, graph)| Spec::from_graph(&graph).ok());
+        let why = match known.as_ref().map(|spec| (spec.content_of(address), spec.volume(address))) {
+            Some((None, None)) => return Err(refused(ChangeRefused::NoSuchAddress { address: address.clone() })),
+            Some((_, None)) if address.slot().is_some() => "only members have volumes",
+            Some((_, None)) => "it has no volume",
+            Some(_) if self.connection.provider().snapshots().is_none() => "the provider of this cluster takes none",
+            Some((_, Some(volume))) if volume.snapshots.is_none() => "add `snapshots = { every = 24h }` to its volume",
+            Some(_) | None => "the first one is taken after the time in `every`",
+        };
+        let uid = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?.uid;
+        let snapshots = self.snapshots_of(&uid, address).await?;
+        let mut retired = self.list(&uid, known.as_ref()).await?.retired;
+        retired.retain(|volume| volume.ownership.address == *address);
+        retired.sort_by_key(|volume| std::cmp::Reverse(volume.ownership.generation));
+        if snapshots.is_empty() && retired.is_empty() {
+            return Err(OperatorError::new(codes::CHANGE_REFUSED, format!("{address} has no snapshots: {why}")));
+        }
+        Ok((snapshots, retired))
+    }
+
+    /// Returns the snapshots of a member's volumes, the newest first. Empty if the provider takes none.
+    pub(crate) async fn snapshots_of(
+        &self,
+        uid: &ClusterUid,
+        address: &Address,
+    ) -> Result<Vec<Snapshot>, OperatorError> {
+        let Some(snapshots) = self.connection.provider().snapshots() else { return Ok(Vec::new()) };
+        self.call_provider(snapshots.snapshots_of(uid, address)).await
+    }
+
+    /// Commits the destruction, which ends all repairs. `managers` are the machines of the managers.
+    ///
+    /// # Errors
+    /// If no manager answers.
+    pub async fn begin_destruction(
+        &self,
+        spec: Option<&Spec>,
+        managers: &BTreeSet<MachineId>,
+    ) -> Result<Changed, OperatorError> {
+        self.change_state(spec, None, &|cluster_state: &ClusterState| Ok(kit_planner::destroy(cluster_state, managers)))
+            .await
+    }
+
+    /// Returns the specification of a stored revision, with the current counts.
+    pub(crate) async fn spec_at(&self, reached: &Reached, revision: &RevisionId) -> Result<Arc<Spec>, OperatorError> {
+        let bytes = self.revision_at(reached, revision).await?;
+        let spec = Arc::new(spec_of(&bytes, revision).map_err(|why| damaged(revision, &why))?);
+        Ok(reached.cluster_state.as_ref().map(|cluster_state| spec.scaled(&cluster_state.value)).unwrap_or(spec))
+    }
+
+    pub(crate) async fn revision_at(
+        &self,
+        reached: &Reached,
+        revision: &RevisionId,
+    ) -> Result<Arc<[u8]>, OperatorError> {
+        let unreadable = |why: &str| {
+            OperatorError::new(codes::NO_MANAGER_ANSWERS, format!("cannot read revision {}: {why}", revision.short()))
+        };
+        match timeout(self.time_limit(), reached.store().revision(revision)).await {
+            Ok(Ok(bytes)) => Ok(bytes),
+            Ok(Err(StoreError::Corrupt(why))) => Err(damaged(revision, &why)),
+            Ok(Err(StoreError::NoRevision(_))) => Err(damaged(revision, "the Swarm no longer has it")),
+            Ok(Err(error)) => Err(unreadable(&error.to_string())),
+            Err(_) => Err(unreadable("the Swarm did not answer in time")),
+        }
+    }
+
+    /// Stores the committed revision again if its copy in the Swarm is damaged.
+    ///
+    /// # Errors
+    /// If no manager answers, or the copy stays damaged.
+    pub async fn repair_revision(&self, revision: &Revision, progress: &dyn Progress) -> Result<(), OperatorError> {
+        let (reached, id) = (self.reach_for(Some(&revision.spec)).await?, &revision.spec.revision);
+        if self.spec_at(&reached, id).await.is_ok() {
+            return Ok(());
+        }
+        self.put(&reached, id, &revision.bytes).await?;
+        self.spec_at(&reached, id).await.map_err(|error| OperatorError { help: None, ..error })?;
+        progress.step(&format!("stored revision {} again", id.short()));
+        Ok(())
+    }
+}
+
+/// Converts a refused change to an error with a code.
+pub(crate) fn refused(refusal: ChangeRefused) -> OperatorError {
+    let message = refusal.to_string();
+    match refusal {
+        ChangeRefused::BaseMoved { .. } => OperatorError::new(codes::BASE_MOVED, message)
+            .with_help("see the changes with `kitc history`, then plan and commit again"),
+        ChangeRefused::NoSuchAddress { .. } => {
+            OperatorError::new(codes::NO_SUCH_MEMBER, message).with_help("`kitc status` lists the addresses")
+        }
+        ChangeRefused::NoSuchRevision { history, .. } if history.is_empty() => {
+            OperatorError::new(codes::NO_SUCH_REVISION, "no earlier revision: the current one is the first")
+        }
+        ChangeRefused::NoSuchRevision { .. } | ChangeRefused::AmbiguousRevision { .. } => {
+            OperatorError::new(codes::NO_SUCH_REVISION, message).with_help("`kitc history` lists the revisions")
+        }
+        ChangeRefused::Pairing { .. } | ChangeRefused::IpCrossed { .. } => {
+            OperatorError::new(codes::CHANGE_REFUSED, message)
+                .with_help("remove the member in one commit, and add one with another ID in the next")
+        }
+        ChangeRefused::ServiceSize { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
+            .with_help("add the script to the group; the page \"Stateful services\" of the documentation describes it"),
+        ChangeRefused::Network { .. } => OperatorError::new(codes::CHANGE_REFUSED, message).with_help(
+            "give the network its former name and settings; if you rename it or move it into a component, it is a new \
+             network. To use a new network, create another cluster in it",
+        ),
+        ChangeRefused::GroupRole { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
+            .with_help("add a group with another name for the new role"),
+        ChangeRefused::OtherCluster { .. } => OperatorError::new(codes::CHANGE_REFUSED, message)
+            .with_help("write the committed value again; it cannot change while the cluster exists"),
+        ChangeRefused::NothingChanged
+        | ChangeRefused::Destroying
+        | ChangeRefused::OrderImpossible { .. }
+        | ChangeRefused::OverlayPool { .. }
+        | ChangeRefused::Resource { .. } => OperatorError::new(codes::CHANGE_REFUSED, message),
+    }
+}

@@ -1,0 +1,280 @@
+//! An operator's connection to one cluster: its provider, and the route to its Swarm.
+
+mod direct;
+mod manager;
+mod search;
+mod simulated;
+mod swarm_secrets;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit_controller::{Context, StateDirectory};
+use kit_model::{Address, Now, Policy, Provider, StateStore as _};
+use kit_provider::{Bootstrap, MachineAccess, OperatorProvider, Registry, Revision};
+use kit_system::clock::{Clock as _, SystemClock};
+use kit_system::ssh::{SshLogin, SshTunnel};
+use kit_system::{OperatorError, codes};
+use parking_lot::Mutex;
+
+use self::direct::MemberMachine;
+pub use self::manager::EngineLocation;
+use self::manager::Manager;
+pub(crate) use self::simulated::CLOUD_FILE;
+pub use self::simulated::{MAX_PACE, SimulatedCloud, check_pace, is_simulated, set_pace};
+
+/// The way from this process to the Swarm of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Route {
+    /// The cloud and the Swarm are files on this computer. The controllers run in a `kitc apply` here.
+    Simulated,
+    /// This machine is a manager. It cannot reach the other machines.
+    OnManager,
+    /// An SSH tunnel leads to one manager. Commands on the others go through it, or through logins of the provider.
+    ThroughManager,
+    /// The provider reaches each machine, as with containers and hosts.
+    Direct,
+    /// Only the provider's API answers. That is enough to create, recover and destroy a cluster, but not to change it.
+    ProviderOnly,
+}
+
+impl Route {
+    /// True if this process can read the files of controllers on other machines, and run `kitc` there.
+    #[must_use]
+    pub const fn reaches_other_machines(self) -> bool {
+        matches!(self, Self::ThroughManager | Self::Direct)
+    }
+}
+
+/// The open ends of a [`Route`].
+enum Endpoints {
+    Simulated(SimulatedCloud),
+    OnManager(Manager),
+    ThroughManager(Manager, Box<SshTunnel>),
+    Direct(Arc<dyn MachineAccess>),
+    ProviderOnly {
+        providers: &'static Registry,
+        /// Why the last attempt to connect failed, for each manager.
+        errors: Mutex<BTreeMap<Address, String>>,
+    },
+}
+
+/// Connection to one cluster. Opening one sends no request, unless it goes to a manager.
+pub struct Connection {
+    cluster: String,
+    directory: PathBuf,
+    provider: Arc<dyn Provider>,
+    /// None if the cluster is simulated or already has a manager.
+    bootstrap: Option<Arc<dyn Bootstrap>>,
+    endpoints: Endpoints,
+}
+
+impl Connection {
+    pub(crate) fn through_provider(
+        cluster: &str,
+        directory: PathBuf,
+        opened: OperatorProvider,
+        providers: &'static Registry,
+    ) -> Self {
+        let endpoints = match opened.machines {
+            Some(machines) => Endpoints::Direct(machines),
+            None => Endpoints::ProviderOnly { providers, errors: Mutex::default() },
+        };
+        let bootstrap = Some(opened.bootstrap);
+        Self { cluster: cluster.to_owned(), directory, provider: opened.provider, bootstrap, endpoints }
+    }
+
+    /// Returns the cluster's name.
+    #[must_use]
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// Returns the provider, with the credentials of this process.
+    #[must_use]
+    pub fn provider(&self) -> &Arc<dyn Provider> {
+        &self.provider
+    }
+
+    /// Returns the cluster's directory on this machine.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Returns the directory of `member`'s controller on this machine. For a controller on another machine, it has copies.
+    #[must_use]
+    pub fn member_directory(&self, member: &Address) -> PathBuf {
+        self.directory.join("members").join(member.as_str())
+    }
+
+    /// Returns the way to the Swarm.
+    #[must_use]
+    pub const fn route(&self) -> Route {
+        match self.endpoints {
+            Endpoints::Simulated(_) => Route::Simulated,
+            Endpoints::OnManager(_) => Route::OnManager,
+            Endpoints::ThroughManager(..) => Route::ThroughManager,
+            Endpoints::Direct(_) => Route::Direct,
+            Endpoints::ProviderOnly { .. } => Route::ProviderOnly,
+        }
+    }
+
+    /// Returns the one manager whose Docker Engine this connection reaches: the chosen one, or another one while that does not answer.
+    #[must_use]
+    pub fn manager(&self) -> Option<&Address> {
+        match &self.endpoints {
+            Endpoints::OnManager(manager) => Some(&manager.member),
+            Endpoints::ThroughManager(manager, tunnel) => {
+                Some(tunnel.fallback_manager().and_then(|ip| manager.peers.get(&ip)).unwrap_or(&manager.member))
+            }
+            Endpoints::Simulated(_) | Endpoints::Direct(_) | Endpoints::ProviderOnly { .. } => None,
+        }
+    }
+
+    /// True if the controller of `member` can run in this process.
+    #[must_use]
+    pub fn can_run_controller(&self, member: &Address) -> bool {
+        match self.route() {
+            Route::Simulated => true,
+            Route::OnManager => self.manager() == Some(member),
+            Route::ThroughManager | Route::Direct | Route::ProviderOnly => false,
+        }
+    }
+
+    /// Returns the Swarm and its store as `member` sees them.
+    #[must_use]
+    pub fn context_of(&self, member: &Address) -> Context {
+        let machines = match &self.endpoints {
+            Endpoints::Simulated(cloud) => return cloud.context_of(member),
+            Endpoints::OnManager(manager) | Endpoints::ThroughManager(manager, _) => {
+                return self.context_through(manager, member);
+            }
+            Endpoints::Direct(machines) => Ok(Arc::clone(machines)),
+            Endpoints::ProviderOnly { errors, .. } => {
+                Err(errors.lock().get(member).map_or(search::NOT_CONNECTED, String::as_str).to_owned())
+            }
+        };
+        MemberMachine::new(self, member, machines).into_context()
+    }
+
+    /// Returns the limits for this cluster's controllers.
+    #[must_use]
+    pub fn policy(&self) -> Policy {
+        match &self.endpoints {
+            Endpoints::Simulated(cloud) => cloud.policy.clone(),
+            _ => Policy::default(),
+        }
+    }
+
+    /// Returns the time. Its wall clock is that of the managers, because the times in their files are.
+    #[must_use]
+    pub fn clock_now(&self) -> Now {
+        let ahead_ms = match &self.endpoints {
+            Endpoints::Simulated(cloud) => return cloud.file.now(),
+            Endpoints::ThroughManager(_, tunnel) => tunnel.ahead_ms(),
+            Endpoints::Direct(machines) => machines.clock_ahead_ms(),
+            Endpoints::OnManager(_) | Endpoints::ProviderOnly { .. } => 0,
+        };
+        let now = SystemClock.now();
+        Now { wall_ms: now.wall_ms.saturating_add_signed(ahead_ms), ..now }
+    }
+
+    /// Returns the time between two observations while an operator creates or recovers the cluster.
+    pub(crate) fn poll_interval(&self) -> Duration {
+        match self.route() {
+            // The managers share the request limits of a cloud's account.
+            Route::ProviderOnly => Duration::from_secs(2),
+            _ => Duration::from_millis(500),
+        }
+    }
+
+    pub(crate) fn bootstrap(&self) -> Option<&dyn Bootstrap> {
+        self.bootstrap.as_deref()
+    }
+
+    /// Gives the first revision to the controller of `member`, which runs on this machine. It stores it once the Swarm is initialized.
+    ///
+    /// # Errors
+    /// If it cannot be written.
+    pub async fn cache_first_revision(&self, member: &Address, revision: &Revision) -> Result<(), OperatorError> {
+        let unwritable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, why);
+        let directory = self.member_directory(member);
+        let state = StateDirectory::open(&directory)
+            .map_err(|error| unwritable(format!("cannot create {}: {error}", directory.display())))?;
+        let stored = state.revisions().put_revision(&revision.spec.revision, &revision.bytes).await;
+        stored.map_err(|error| unwritable(error.to_string()))
+    }
+
+    /// Returns the login to the manager in use, if it was found through the provider.
+    #[must_use]
+    pub fn found_login(&self) -> Option<SshLogin> {
+        match &self.endpoints {
+            Endpoints::ThroughManager(_, tunnel) => tunnel.found_login(),
+            _ => None,
+        }
+    }
+
+    /// Returns the login to the host of a member. None for machines that Kit created.
+    #[must_use]
+    pub fn login(&self, member: &Address) -> Option<SshLogin> {
+        match &self.endpoints {
+            Endpoints::Direct(machines) => machines.login(member),
+            _ => None,
+        }
+    }
+
+    /// Reads the file `name` of `member`'s controller on another machine. None if it does not exist, or this route does not lead there.
+    pub(crate) async fn remote_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
+        let path = kit_system::machine::controller_file_path(member, name);
+        match &self.endpoints {
+            Endpoints::Direct(machines) => machines.controller_file(member, name).await,
+            Endpoints::ThroughManager(_, tunnel) if self.manager() == Some(member) => tunnel.file(&path).await,
+            Endpoints::ThroughManager(manager, tunnel) if let Some(ip) = manager.ip_of(member) => {
+                tunnel.file_on(ip, &path).await.map(Some)
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Runs `kitc` with these arguments as root on the machine of `member`, and returns its output.
+    ///
+    /// # Errors
+    /// If this route does not lead there, or `kitc` fails.
+    pub async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        match &self.endpoints {
+            Endpoints::Simulated(_) => Err("kitc cannot run commands on the machines of this cluster from here".into()),
+            Endpoints::OnManager(_) => Err("a manager cannot run commands on the others".into()),
+            Endpoints::ThroughManager(manager, tunnel) => {
+                let ip = manager.ip_of(member).ok_or_else(|| format!("{member} is not a manager"))?;
+                tunnel.run_kitc(ip, arguments).await
+            }
+            Endpoints::Direct(machines) => machines.run_kitc(member, arguments).await,
+            Endpoints::ProviderOnly { .. } => self.run_kitc_by_login(member, arguments).await,
+        }
+    }
+
+    /// Installs the `kitc` at `program`, with this SHA-256, on the machine of `member`, and waits until its controller runs it.
+    ///
+    /// # Errors
+    /// If this route does not lead there, or the new version does not run.
+    pub async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
+        match &self.endpoints {
+            Endpoints::Simulated(_) => Err(
+                "the controllers of this cluster run in `kitc apply --watch`; start that again with the new version"
+                    .into(),
+            ),
+            Endpoints::OnManager(_) => Err("a manager cannot reach the others: run this on your own computer".into()),
+            Endpoints::ThroughManager(manager, tunnel) => {
+                let other = manager.ip_of(member).filter(|_| self.manager() != Some(member));
+                tunnel.install_kitc(other, program, sha256).await
+            }
+            Endpoints::Direct(machines) => machines.install_kitc(member, program, sha256).await,
+            Endpoints::ProviderOnly { .. } => {
+                Err("this computer cannot log in to a manager; `kitc status` shows why".into())
+            }
+        }
+    }
+}

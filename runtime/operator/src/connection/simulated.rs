@@ -1,0 +1,360 @@
+//! Clusters on the simulated cloud. Each has a directory that the processes of this machine share.
+
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kit_controller::{Context, spec_of};
+use kit_graph::Graph;
+use kit_model::{Address, BootDocument, BootReport, Host, HostState, MachineState, Now, Policy, StateStore as _};
+use kit_sim::{CloudFault, Engine, SimCloud, SimFile, SimFileError, SimMember, SimSettings};
+use kit_system::clock::Clock;
+use kit_system::{OperatorError, atomic_file, codes, file_name, private_directory, random};
+
+use super::{Connection, Endpoints};
+
+/// Maximum speed of a simulated cloud, compared to a real one. A lease must still last much longer than writing a file.
+pub const MAX_PACE: u32 = 20;
+
+/// The provider's type in a graph.
+const PROVIDER: &str = "sim.Provider";
+
+/// File in a cluster's directory with its simulated cloud.
+pub(crate) const CLOUD_FILE: &str = "cloud.json";
+
+/// A cluster on the simulated cloud.
+#[derive(Clone)]
+pub struct SimulatedCloud {
+    cluster: String,
+    directory: PathBuf,
+    pub(super) file: SimFile,
+    pub(super) policy: Policy,
+}
+
+/// True if clusters on the provider with this type are simulated.
+#[must_use]
+pub fn is_simulated(provider: &str) -> bool {
+    provider == PROVIDER
+}
+
+/// Checks that the simulated cloud of `graph` can have this speed. Changes nothing.
+///
+/// # Errors
+/// If the cloud exists with another speed.
+pub fn check_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorError> {
+    let directory = clouds.join(file_name::of(&graph.cluster.name));
+    if !directory.join(CLOUD_FILE).exists() {
+        return Ok(());
+    }
+    let known = pace_in(&directory)?;
+    if known == pace {
+        return Ok(());
+    }
+    Err(OperatorError::new(
+        codes::SIM_REFUSED,
+        format!("the simulated cloud of {} already has --pace {known}", graph.cluster.name),
+    )
+    .with_help("the pace cannot be changed later; leave out `--pace`"))
+}
+
+/// Sets the speed of the simulated cloud of `graph` and its controllers, compared to a real one. Only possible before it is created: controllers with
+/// different lease times would not be safe.
+///
+/// # Errors
+/// If the cloud exists with another speed, or the directory cannot be written.
+pub fn set_pace(graph: &Graph, clouds: &Path, pace: u32) -> Result<(), OperatorError> {
+    let directory = clouds.join(file_name::of(&graph.cluster.name));
+    check_pace(graph, clouds, pace)?;
+    if directory.join(CLOUD_FILE).exists() {
+        return Ok(());
+    }
+    let path = directory.join("pace");
+    private_directory::create(&directory)
+        .and_then(|()| atomic_file::replace(&path, pace.clamp(1, MAX_PACE).to_string().as_bytes()))
+        .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display())))
+}
+
+fn pace_in(directory: &Path) -> Result<u32, OperatorError> {
+    let path = directory.join("pace");
+    let unreadable = |why: String| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {why}", path.display()));
+    match atomic_file::read_limited(&path, 16).map_err(|error| unreadable(error.to_string()))? {
+        None => Ok(1),
+        Some(bytes) => std::str::from_utf8(&bytes)
+            .ok()
+            .and_then(|text| text.trim().parse().ok())
+            .filter(|pace| (1..=MAX_PACE).contains(pace))
+            .ok_or_else(|| unreadable(format!("expected a number from 1 to {MAX_PACE}"))),
+    }
+}
+
+/// Returns the default policy with shorter times.
+fn policy_at(pace: u32) -> Policy {
+    let mut policy = Policy::default();
+    let pace = u64::from(pace.max(1));
+    for ms in [
+        &mut policy.lease_ms,
+        &mut policy.lease_margin_ms,
+        &mut policy.takeover_ms,
+        &mut policy.standby_every_ms,
+        &mut policy.observe_every_ms,
+        &mut policy.idle_every_ms,
+        &mut policy.absence_ms,
+        &mut policy.settle_ms,
+        &mut policy.after_election_ms,
+        &mut policy.stable_ms,
+        &mut policy.reset_failures_ms,
+        &mut policy.join_ms,
+        &mut policy.reboot_ms,
+        &mut policy.recovery_after_ms,
+        &mut policy.recovery_stagger_ms,
+        &mut policy.backoff_ms,
+        &mut policy.backoff_max_ms,
+    ] {
+        *ms = (*ms / pace).max(1);
+    }
+    policy
+}
+
+fn unusable(error: &SimFileError) -> OperatorError {
+    let code = if matches!(error, SimFileError::Missing(_)) { codes::NO_CLUSTER } else { codes::STATE_UNREADABLE };
+    OperatorError::new(code, error.to_string())
+}
+
+impl SimulatedCloud {
+    /// Returns the cloud of `graph`. `clouds` is the directory for simulated clouds. Creates a missing one.
+    ///
+    /// # Errors
+    /// If the simulated cloud cannot be read or written.
+    pub(crate) fn create(graph: &Graph, clouds: &Path) -> Result<SimulatedCloud, OperatorError> {
+        let directory = clouds.join(file_name::of(&graph.cluster.name));
+        let mut settings = SimSettings::from_provider(&graph.cluster.provider)
+            .map_err(|why| OperatorError::new(codes::CANNOT_APPLY, format!("{PROVIDER}: {why}")))?;
+        if let Ok(spec) = kit_model::Spec::from_graph(graph) {
+            settings.ticket_ms = spec.ticket_lifetime_ms(settings.ticket_ms);
+        }
+        let pace = pace_in(&directory)?;
+        settings.scale(1, u64::from(pace));
+        let seed = random::bytes().map(u64::from_le_bytes).map_err(|error| {
+            OperatorError::new(codes::STATE_UNREADABLE, format!("cannot get a random seed: {error}"))
+        })?;
+        private_directory::create(&directory).map_err(|error| {
+            OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", directory.display()))
+        })?;
+        let file = SimFile::open(&directory, settings, seed).map_err(|error| unusable(&error))?;
+        Ok(SimulatedCloud { cluster: graph.cluster.name.clone(), directory, file, policy: policy_at(pace) })
+    }
+
+    /// Returns the cloud of an existing simulated cluster.
+    ///
+    /// # Errors
+    /// If the simulated cloud cannot be read.
+    pub(crate) fn load(name: &str, clouds: &Path) -> Result<SimulatedCloud, OperatorError> {
+        let directory = clouds.join(file_name::of(name));
+        let pace = pace_in(&directory)?;
+        let file = SimFile::open_existing(&directory).map_err(|error| unusable(&error))?;
+        Ok(SimulatedCloud { cluster: name.to_owned(), directory, file, policy: policy_at(pace) })
+    }
+
+    /// Returns the operator's connection to it.
+    #[must_use]
+    pub fn connection(self) -> Connection {
+        let (cluster, directory, provider) = (self.cluster.clone(), self.directory.clone(), self.file.provider());
+        Connection {
+            cluster,
+            directory,
+            provider: Arc::new(provider),
+            bootstrap: None,
+            endpoints: Endpoints::Simulated(self),
+        }
+    }
+
+    pub(super) fn context_of(&self, member: &Address) -> Context {
+        let on_member = Arc::new(self.file.on_member(member.clone()));
+        Context {
+            cluster: self.cluster.clone(),
+            provider: Arc::clone(&on_member) as _,
+            detector: Arc::clone(&on_member) as _,
+            swarm: Arc::clone(&on_member) as _,
+            store: Arc::clone(&on_member) as _,
+            host: Arc::new(SimulatedHost { on_member }),
+            clock: Arc::new(SimulatedClock { file: self.file.clone() }),
+        }
+    }
+}
+
+/// The simulated machine of a controller.
+struct SimulatedHost {
+    on_member: Arc<SimMember>,
+}
+
+#[async_trait]
+impl Host for SimulatedHost {
+    async fn state(&self) -> HostState {
+        match self.on_member.boot_id() {
+            Ok(Some(boot_id)) => HostState::Running(boot_id),
+            Ok(None) => match self.on_member.is_frozen() {
+                Ok(true) => HostState::Frozen,
+                Ok(false) => HostState::Down("no simulated machine is running".to_owned()),
+                Err(error) => HostState::Down(error.to_string()),
+            },
+            Err(error) => HostState::Down(error.to_string()),
+        }
+    }
+
+    async fn boot_document(&self) -> Option<BootDocument> {
+        self.on_member.boot_document().ok()?
+    }
+
+    async fn boot_reports(&self) -> Vec<(Address, BootReport)> {
+        let findings = self.on_member.boot_reports().unwrap_or_default();
+        if findings.iter().any(|(_, found)| matches!(found, BootReport::Service(_))) {
+            self.order_services(&findings).await;
+        }
+        findings
+    }
+}
+
+impl SimulatedHost {
+    /// Lets the simulated machines of stateful services follow the orders of this leader, as its join service does for real ones.
+    async fn order_services(&self, findings: &[(Address, BootReport)]) {
+        let Ok(Some(cluster_state)) = self.on_member.cluster_state().await else { return };
+        let Ok(bytes) = self.on_member.revision(&cluster_state.value.revision).await else { return };
+        let Ok(spec) = spec_of(&bytes, &cluster_state.value.revision) else { return };
+        // After an error, the next observation tries again.
+        let _ = self.on_member.order_services(&kit_planner::memberships(&cluster_state.value, &spec, findings));
+    }
+}
+
+/// The clock of the simulated cloud.
+struct SimulatedClock {
+    file: SimFile,
+}
+
+impl Clock for SimulatedClock {
+    fn now(&self) -> Now {
+        self.file.now()
+    }
+}
+
+impl SimulatedCloud {
+    /// Returns the member or slot in `text`, or the Swarm leader for `leader`.
+    fn resolve_address(&self, text: &str) -> Result<Address, OperatorError> {
+        if text != "leader" {
+            return Ok(Address::from(text));
+        }
+        self.file
+            .with(|cloud| cloud.leader())
+            .map_err(|error| unusable(&error))?
+            .ok_or_else(|| OperatorError::new(codes::SIM_REFUSED, "the simulated Swarm has no leader"))
+    }
+
+    fn inflict(&self, fault: &CloudFault) -> Result<(), OperatorError> {
+        let done = self.file.with(|cloud| {
+            let now_ms = cloud.now_ms();
+            cloud.inject(fault, now_ms)
+        });
+        done.map_err(|error| unusable(&error))?.map_err(|error| {
+            OperatorError::new(codes::SIM_REFUSED, error.to_string())
+                .with_help("`kitc sim status` shows the simulated machines")
+        })
+    }
+
+    /// Applies a fault to the member or slot in `text`, and returns its address.
+    ///
+    /// # Errors
+    /// If the machine does not exist, or its state does not allow this fault.
+    pub fn inject(&self, text: &str, fault: impl FnOnce(Address) -> CloudFault) -> Result<Address, OperatorError> {
+        let address = self.resolve_address(text)?;
+        self.inflict(&fault(address.clone()))?;
+        Ok(address)
+    }
+
+    /// Applies a fault to an IP address, or to that of a member or slot.
+    ///
+    /// # Errors
+    /// If it has no IP address, or the address does not allow this fault.
+    pub fn inject_at_ip(&self, text: &str, fault: impl FnOnce(IpAddr) -> CloudFault) -> Result<IpAddr, OperatorError> {
+        let ip = match text.parse() {
+            Ok(ip) => ip,
+            Err(_) => {
+                let address = self.resolve_address(text)?;
+                let ip = self
+                    .file
+                    .with(|cloud| cloud.machines_at(&address).last().and_then(|machine| machine.ip))
+                    .map_err(|error| unusable(&error))?;
+                ip.ok_or_else(|| {
+                    OperatorError::new(
+                        codes::SIM_REFUSED,
+                        format!("no simulated machine of {address} has an IP address"),
+                    )
+                })?
+            }
+        };
+        self.inflict(&fault(ip))?;
+        Ok(ip)
+    }
+
+    /// Describes the simulated cloud for the operator. Includes terminated machines only with `all`.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn truth(&self, all: bool) -> Result<Vec<String>, OperatorError> {
+        self.file.with(|cloud| truth_of(cloud, all)).map_err(|error| unusable(&error))
+    }
+
+    /// Returns all addresses that a machine or volume in the simulated cloud ever had.
+    ///
+    /// # Errors
+    /// If it cannot be read.
+    pub fn addresses(&self) -> Result<std::collections::BTreeSet<Address>, OperatorError> {
+        self.file
+            .with(|cloud| {
+                let machines = cloud.machines().map(|machine| machine.ownership.address.clone());
+                let volumes = cloud.volumes().map(|volume| volume.ownership.address.clone());
+                machines.chain(volumes).collect()
+            })
+            .map_err(|error| unusable(&error))
+    }
+}
+
+fn truth_of(cloud: &SimCloud, all: bool) -> Vec<String> {
+    let mut lines = Vec::new();
+    let leader = cloud.leader().map_or_else(|| "none".to_owned(), |leader| leader.to_string());
+    let voters = cloud.voters();
+    let healthy = voters.iter().filter(|voter| voter.healthy).count();
+    lines.push(format!("leader: {leader}; managers: {healthy} of {} ready, {} needed", voters.len(), cloud.majority()));
+    let mut gone = 0;
+    for machine in cloud.machines() {
+        if machine.state.is_terminal() && !all {
+            gone += 1;
+            continue;
+        }
+        let state = kit_planner::machine_state(machine.state);
+        let ip = machine.ip.map_or_else(|| "-".to_owned(), |ip| ip.to_string());
+        let mut line = format!("{:<14} {:<16} {} {state}", machine.ownership.address.as_str(), ip, machine.id);
+        if machine.frozen {
+            line.push_str(", frozen");
+        }
+        if machine.is_cut_off() {
+            line.push_str(", cut off");
+        }
+        if machine.state == MachineState::Running {
+            line.push_str(match machine.engine {
+                Engine::Up => ", Docker running",
+                Engine::Off => ", Docker starting",
+                Engine::Dead => ", Docker failed",
+            });
+        }
+        lines.push(line);
+    }
+    if gone > 0 {
+        lines.push(format!("{gone} terminated machines (shown with --all)"));
+    }
+    for volume in cloud.volumes() {
+        let holder =
+            cloud.holder_of(volume).map_or_else(|| "not attached".to_owned(), |holder| format!("attached to {holder}"));
+        lines.push(format!("{:<14} {} {holder}", volume.ownership.address.as_str(), volume.id));
+    }
+    lines
+}

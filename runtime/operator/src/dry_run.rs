@@ -1,0 +1,431 @@
+//! Preview of a commit: all changes, and the first steps that the leader's controller would take now. Changes nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use kit_graph::{Explained, Graph, Instance, OriginKind, Value};
+use kit_model::{
+    Address, BootId, ClusterState, ClusterUid, Condition, ControllerIdentity, Inventory, Now, Plan, RevisionId, Spec,
+    SwarmView,
+};
+use kit_planner::{ChangeRefused, ReconcileState, RetryTracker, ServiceForecast, Specs};
+use kit_provider::Revision;
+use kit_system::OperatorError;
+use serde::Serialize;
+use tokio::time::timeout;
+
+use crate::apply::refused;
+use crate::changes::{ChangeKind, PlannedChange, changes};
+use crate::condition::{ConditionGroup, ConditionReport, grouped};
+use crate::quorum::QuorumForecast;
+use crate::swarm_services::forecast_services;
+use crate::versions::NeededFormat;
+use crate::view::ClusterView;
+use crate::{Operator, Route};
+
+/// Result of a dry run.
+#[derive(Debug, Clone, Serialize)]
+pub struct DryRun {
+    /// The cluster's name.
+    pub cluster: String,
+    /// True once the Swarm was initialized.
+    pub formed: bool,
+    /// True if the cluster was destroyed, and would start again on the volumes that were kept.
+    pub restarts: bool,
+    /// The committed revision. A commit of this plan fails if it has changed.
+    pub base: Option<RevisionId>,
+    /// The planned revision.
+    pub revision: RevisionId,
+    /// Why the cluster is paused. The planned steps then begin after `kitc resume`.
+    pub paused: Option<String>,
+    /// Changed values, including parameters that were set before and are no longer set.
+    pub values: Vec<ChangedValue>,
+    /// All changes, in order of address.
+    pub changes: Vec<PlannedChange>,
+    /// First steps.
+    pub steps: Vec<PlannedStep>,
+    /// Why changes are pending.
+    pub conditions: Vec<ConditionReport>,
+    /// Forecast of the quorum. None before the Swarm is formed.
+    pub quorum: Option<QuorumForecast>,
+    /// Forecast of the Swarm's services. None without any, if their tasks are unknown, and if no node is replaced or removed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub services: Option<ServiceForecast>,
+    /// Warnings that require no action.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Why the commit would be refused.
+    pub refused: Option<Refusal>,
+}
+
+/// A value that differs between the committed revision and the planned one.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct ChangedValue {
+    /// Address of the value, such as `workers.count`.
+    pub address: String,
+    /// Committed value. None for a new one.
+    pub before: Option<Value>,
+    /// Planned value. None for a removed one.
+    pub after: Option<Value>,
+    /// Parameter that set the committed value, if it is no longer set.
+    #[serde(rename = "not_given")]
+    pub unset_parameter: Option<String>,
+}
+
+/// A planned step.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct PlannedStep {
+    /// Member, slot or resource.
+    pub address: Address,
+    /// The action.
+    pub action: String,
+    /// The reason.
+    pub why: String,
+}
+
+/// Why a commit of the planned revision would be refused.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Refusal {
+    /// Error code (`kitc explain`).
+    pub code: String,
+    /// The reason.
+    pub why: String,
+    /// The suggested fix.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub help: Option<String>,
+}
+
+impl From<OperatorError> for Refusal {
+    fn from(error: OperatorError) -> Self {
+        Self { code: error.code.to_owned(), why: error.message, help: error.help }
+    }
+}
+
+/// Plans the creation of a cluster, before any request was sent.
+fn from_nothing(new: &Revision, uid: &ClusterUid, inventory: &Inventory) -> Plan {
+    kit_planner::bootstrap(&new.spec, uid, inventory, &mut RetryTracker::default(), Now::default())
+}
+
+impl DryRun {
+    /// Returns the plan for a cluster that does not exist yet.
+    #[must_use]
+    pub fn of_nothing(new: &Revision) -> Self {
+        Self::of_unclaimed(new, false)
+    }
+
+    fn of_unclaimed(new: &Revision, has_hosts: bool) -> Self {
+        let nothing = Inventory { complete: true, ..Inventory::default() };
+        // The name is not claimed yet. The plan does not depend on the cluster's ID.
+        let plan = from_nothing(new, &ClusterUid::from("unclaimed"), &nothing);
+        dry_run_of(new, None, None, &nothing, plan, has_hosts)
+    }
+
+    /// Why changes are pending, one entry for each cause.
+    #[must_use]
+    pub fn causes(&self) -> Vec<ConditionGroup> {
+        grouped(self.conditions.iter())
+    }
+
+    /// True if there is nothing to do.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.changes.is_empty() && self.steps.is_empty() && self.refused.is_none()
+    }
+}
+
+impl Operator {
+    /// Plans the commit of `new`. Changes nothing.
+    ///
+    /// # Errors
+    /// If the provider does not answer, or the Swarm was initialized and no manager answers.
+    pub async fn dry_run(&self, new: &Revision) -> Result<DryRun, OperatorError> {
+        let planned = self.plan_commit(new).await?;
+        Ok(self.with_checked_machines(planned, &new.spec).await)
+    }
+
+    /// Refuses a plan with machines that the provider cannot create, or with hosts that cannot join. Returns it in the provider's words.
+    async fn with_checked_machines(&self, mut planned: DryRun, spec: &Spec) -> DryRun {
+        let steps = planned.steps.iter_mut().flat_map(|step| [&mut step.action, &mut step.why]);
+        let changes = planned.changes.iter_mut().map(|change| &mut change.why);
+        let conditions = planned.conditions.iter_mut().map(|condition| &mut condition.message);
+        steps.chain(changes).chain(conditions).for_each(|message| *message = self.translate(message));
+        if planned.refused.is_some() {
+            return planned;
+        }
+        if !planned.formed {
+            planned.warnings.extend(self.connection.provider().check_new_cluster(spec).await);
+        }
+        let checked = match self.check_machines(spec, &planned.changes).await {
+            Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
+            refused => refused,
+        };
+        if let Err(error) = checked {
+            planned.refused = Some(error.into());
+        }
+        planned
+    }
+
+    async fn plan_commit(&self, new: &Revision) -> Result<DryRun, OperatorError> {
+        let mut view = self.view(Some(&new.spec)).await?;
+        let mut repair = None;
+        if let Some(base) = view.cluster_state.as_ref().map(|cluster_state| cluster_state.value.revision.clone())
+            && view.committed().is_none()
+        {
+            let spec = match self.stored_revision(&base).await {
+                Ok(stored) => stored.spec,
+                Err(error) if base == new.spec.revision && error.code == kit_system::codes::STATE_UNREADABLE => {
+                    repair = Some(format!("{}; `kitc apply` with this file stores it again", error.message));
+                    Arc::clone(&new.spec)
+                }
+                Err(error) => return Err(error),
+            };
+            view.specs.insert(spec);
+        }
+        let inventory = view
+            .inventory
+            .as_ref()
+            .map_err(|why| OperatorError::new(kit_system::codes::PROVIDER_SILENT, why.clone()))?;
+        if !kit_planner::is_formed(inventory) {
+            let Some(cluster_claim) = &view.cluster_claim else {
+                return Ok(DryRun::of_unclaimed(new, self.has_hosts()));
+            };
+            let plan = from_nothing(new, &cluster_claim.uid, inventory);
+            return Ok(dry_run_of(new, None, None, inventory, plan, self.has_hosts()));
+        }
+        let cluster_state = match (&view.cluster_state, &view.via) {
+            (Some(cluster_state), _) => &cluster_state.value,
+            (None, Err(why)) => {
+                if let Some(destroyed) = self.if_destroyed(Some(&new.spec)).await {
+                    return Err(destroyed);
+                }
+                if self.connection.route() == Route::ProviderOnly {
+                    return Err(self.needs_a_manager(&new.spec).await);
+                }
+                return Err(why
+                    .clone()
+                    .with_help("run `kitc status`: it shows if the cluster recovers by itself, or what to do"));
+            }
+            (None, Ok(_)) => return Err(self.not_formed()),
+        };
+        let swarm = view
+            .swarm
+            .as_ref()
+            .map_err(|why| OperatorError::new(kit_system::codes::NO_MANAGER_ANSWERS, why.clone()))?;
+        let mut plan = self.under_state(new, &view, inventory, swarm, cluster_state).await;
+        plan.paused.clone_from(&cluster_state.paused);
+        plan.warnings.extend(view.warnings(&new.spec.scaled(cluster_state)));
+        plan.warnings.extend(repair);
+        if cluster_state.revision != new.spec.revision {
+            plan.values = self.changed_values(&view, &cluster_state.revision, new).await;
+        }
+        Ok(plan)
+    }
+
+    /// Plans `kitc apply`: like [`Operator::dry_run`], but a destroyed cluster starts again on its volumes.
+    ///
+    /// # Errors
+    /// If the provider does not answer, or the Swarm was initialized and no manager answers.
+    pub async fn plan_apply(&self, new: &Revision) -> Result<DryRun, OperatorError> {
+        if !self.is_destroyed(&new.spec).await {
+            return self.dry_run(new).await;
+        }
+        let cluster_claim = self.cluster_claim().await?.ok_or_else(|| self.not_formed())?;
+        let inventory = self.list(&cluster_claim.uid, Some(&new.spec)).await?;
+        let (absent, mut attempts) = (BTreeSet::new(), RetryTracker::default());
+        let plan = kit_planner::restart(
+            &new.spec,
+            &cluster_claim.uid,
+            &inventory,
+            &absent,
+            &mut attempts,
+            self.connection.clock_now(),
+        );
+        let planned = DryRun { restarts: true, ..dry_run_of(new, None, None, &inventory, plan, self.has_hosts()) };
+        Ok(self.with_checked_machines(planned, &new.spec).await)
+    }
+
+    /// Returns the changed values. Empty if the committed revision cannot be read.
+    async fn changed_values(&self, view: &ClusterView, base: &RevisionId, new: &Revision) -> Vec<ChangedValue> {
+        let Ok(via) = &view.via else { return Vec::new() };
+        let store = self.connection.context_of(via).store;
+        let Ok(Ok(bytes)) = timeout(self.time_limit(), store.revision(base)).await else { return Vec::new() };
+        match (Graph::from_bytes(&bytes), Graph::from_bytes(&new.bytes)) {
+            (Ok(before), Ok(after)) => changed_values(&before, &after),
+            _ => Vec::new(),
+        }
+    }
+
+    async fn under_state(
+        &self,
+        new: &Revision,
+        view: &ClusterView,
+        inventory: &Inventory,
+        swarm: &SwarmView,
+        cluster_state: &ClusterState,
+    ) -> DryRun {
+        let mut specs: Specs = view.specs.clone();
+        specs.insert(Arc::clone(&new.spec));
+        let provider = self.connection.provider();
+        let can_change = |from: &Instance, to: &Instance| provider.can_change(from, to);
+        let scaled = |state: &ClusterState| Revision { spec: new.spec.scaled(state), ..new.clone() };
+        let mut unknown_versions = Vec::new();
+        let next = match view.committed() {
+            Some(committed) => {
+                let next = match kit_planner::commit_revision(
+                    cluster_state,
+                    &cluster_state.revision,
+                    committed,
+                    &new.spec,
+                    &can_change,
+                ) {
+                    Ok(next) => {
+                        let needed = NeededFormat::for_change(cluster_state, &next, new.graph().ok().as_ref());
+                        self.check_versions(committed, needed).await.map(|unknown| {
+                            unknown_versions = unknown;
+                            next
+                        })
+                    }
+                    Err(ChangeRefused::NothingChanged) => Ok(cluster_state.clone()),
+                    Err(refusal) => Err(refused(refusal)),
+                };
+                match next {
+                    // The plan shows the steps after `kitc resume`, and the pause separately.
+                    Ok(next) => ClusterState { paused: None, ..next },
+                    Err(error) => {
+                        let mut planned = dry_run_of(
+                            &scaled(cluster_state),
+                            Some(cluster_state),
+                            Some(committed),
+                            inventory,
+                            Plan::default(),
+                            self.has_hosts(),
+                        );
+                        planned.refused = Some(error.into());
+                        return planned;
+                    }
+                }
+            }
+            None => cluster_state.clone(),
+        };
+        let new = &scaled(&next);
+        let policy = self.connection.policy();
+        let now = self.connection.clock_now();
+        let memory = view.memory.as_ref().map_or_else(
+            || {
+                let mut memory = ReconcileState::new(now);
+                memory.observe(&new.spec, inventory, swarm, &next, now, &policy);
+                memory
+            },
+            |published| published.memory.clone(),
+        );
+        let member = view.leader.clone().or_else(|| view.via.clone().ok()).unwrap_or_else(|| Address::from("operator"));
+        let me = ControllerIdentity { member, boot_id: BootId::from("operator"), uid: Some(cluster_state.uid.clone()) };
+        let plan = kit_planner::plan(&specs, inventory, swarm, &next, &memory, &policy, &me, now);
+        let mut planned =
+            dry_run_of(new, Some(cluster_state), view.committed().map(Arc::as_ref), inventory, plan, self.has_hosts());
+        if !unknown_versions.is_empty() {
+            let managers = Vec::from_iter(unknown_versions.iter().map(Address::as_str)).join(", ");
+            planned.warnings.push(format!(
+                "this change needs a recent kitc on all managers, and the version on {managers} cannot be read from here; \
+                 `kitc upgrade` installs this one"
+            ));
+        }
+        let managers = new.spec.manager_group();
+        let interrupts = |change: &PlannedChange| {
+            matches!(change.change, ChangeKind::Replace | ChangeKind::Delete)
+                && managers.is_some_and(|group| group.name == change.address.group())
+        };
+        let interrupts = planned.changes.iter().any(interrupts);
+        planned.quorum = Some(QuorumForecast::of(swarm, interrupts, managers.map_or(0, |group| group.count)));
+        planned.services = forecast_services(swarm, &new.spec, &next, &planned.changes);
+        if let Some(committed) = view.committed().filter(|_| planned.services.is_some())
+            && self.check_versions(committed, Some(NeededFormat::SERVICE_BUDGETS)).await.is_err()
+        {
+            planned.services = None;
+            let warning =
+                "the kitc on a manager is too old to keep services up during this change; run `kitc upgrade` first";
+            planned.warnings.push(warning.to_owned());
+        }
+        if planned.may_end_services() {
+            // The forecast names all of them, and the flag.
+            let would_end = Condition::ServiceWouldEnd { service: String::new(), why: String::new() }.code();
+            planned.conditions.retain(|condition| condition.code != would_end);
+        }
+        planned
+    }
+}
+
+fn dry_run_of(
+    new: &Revision,
+    cluster_state: Option<&ClusterState>,
+    committed: Option<&Spec>,
+    inventory: &Inventory,
+    plan: Plan,
+    has_hosts: bool,
+) -> DryRun {
+    DryRun {
+        cluster: new.spec.cluster.clone(),
+        formed: cluster_state.is_some(),
+        restarts: false,
+        base: cluster_state.map(|cluster_state| cluster_state.revision.clone()),
+        revision: new.spec.revision.clone(),
+        paused: None,
+        values: Vec::new(),
+        changes: changes(&new.spec, committed, inventory, cluster_state, has_hosts),
+        steps: plan
+            .steps
+            .iter()
+            .map(|step| PlannedStep {
+                address: step.address.clone(),
+                action: step.action.verb().to_owned(),
+                why: step.why.clone(),
+            })
+            .collect(),
+        conditions: plan.blocked.iter().map(ConditionReport::from).collect(),
+        quorum: None,
+        services: None,
+        warnings: Vec::new(),
+        refused: None,
+    }
+}
+
+/// Returns the values that differ between two graphs, in order of address, and then the changed secrets.
+pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue> {
+    let old = leaves(before);
+    let new = leaves(after);
+    let addresses: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
+    let mut changed = Vec::new();
+    for address in addresses {
+        let (was, is) = (old.get(address), new.get(address));
+        if was.map(|one| &one.value) == is.map(|one| &one.value) {
+            continue;
+        }
+        let given = |one: Option<&Explained>| match one?.origin.as_ref()?.kind {
+            OriginKind::Param(ref name) => Some(name.clone()),
+            _ => None,
+        };
+        let not_given = given(was).filter(|_| given(is).is_none());
+        changed.push(ChangedValue {
+            address: address.clone(),
+            before: was.map(|one| one.value.clone()),
+            after: is.map(|one| one.value.clone()),
+            unset_parameter: not_given,
+        });
+    }
+    let name_of = |name: &String, graph: &Graph| graph.fingerprints.get(name).map(|_| Value::Secret(name.clone()));
+    for name in before.fingerprints.keys().chain(after.fingerprints.keys()).collect::<BTreeSet<_>>() {
+        if before.fingerprints.get(name) != after.fingerprints.get(name) {
+            let (before, after) = (name_of(name, before), name_of(name, after));
+            changed.push(ChangedValue { address: name.clone(), before, after, unset_parameter: None });
+        }
+    }
+    changed
+}
+
+/// Returns all values of a graph with their origin, by address.
+fn leaves(graph: &Graph) -> BTreeMap<String, Explained> {
+    let roots = ["cluster", "outputs"].into_iter().map(str::to_owned);
+    let roots = roots.chain(graph.resources.iter().map(|resource| resource.address.clone()));
+    let roots = roots.chain(graph.groups.iter().map(|group| group.name.clone()));
+    roots.flat_map(|root| graph.explain(&root)).map(|one| (one.address.clone(), one)).collect()
+}

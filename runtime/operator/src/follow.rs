@@ -1,0 +1,278 @@
+//! Progress of a cluster until it is up to date.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit_model::{Address, BlockedCondition, ClusterState, Condition, MachineState, Spec, Versioned};
+use kit_planner::{Drift, DriftKind, drift};
+use kit_system::{OperatorError, codes};
+use tokio::time::{Instant, sleep};
+
+use crate::launches::SeenTerminations;
+use crate::lost::Lost;
+use crate::view::ClusterView;
+use crate::{Operator, Progress};
+
+/// Interval between checks. Short for a person, and few requests for the provider.
+const POLL_INTERVAL: Duration = Duration::from_millis(1000);
+
+/// Time for which the provider must refuse a machine, for a reason that needs a person, before the command ends. A new IAM policy takes
+/// some seconds to work.
+const REFUSAL_PATIENCE: Duration = Duration::from_secs(30);
+
+/// Refusals of one machine.
+struct Refusals {
+    first_seen: Instant,
+    /// Time until the leader's next attempt, as last seen. It grows only with another refusal.
+    left_ms: u64,
+}
+
+impl Operator {
+    /// Waits until a manager returns the cluster state: after the Swarm was initialized, and during an election.
+    ///
+    /// # Errors
+    /// If none does within `time_limit`.
+    pub async fn cluster_state(
+        &self,
+        spec: &Spec,
+        time_limit: Duration,
+        progress: &dyn Progress,
+    ) -> Result<Versioned<ClusterState>, OperatorError> {
+        let deadline = Instant::now() + time_limit;
+        let mut lost = Lost::default();
+        loop {
+            let error = match self.reach_for(Some(spec)).await {
+                Ok(reached) => match reached.cluster_state {
+                    Some(cluster_state) => return Ok(cluster_state),
+                    None => self.not_formed(),
+                },
+                Err(error) => error,
+            };
+            progress.waits_for(&error.in_one_line());
+            if let Err(error) = self.recover_if_lost(spec, &mut lost, progress).await {
+                progress.waits_for(&error.in_one_line());
+            }
+            if Instant::now() >= deadline {
+                return Err(error);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Waits until the cluster is up to date. The controllers do the work, also without this process.
+    ///
+    /// # Errors
+    /// If it takes longer than `time_limit`, or another revision is committed.
+    pub async fn follow(
+        &self,
+        spec: &Arc<Spec>,
+        time_limit: Duration,
+        progress: &dyn Progress,
+    ) -> Result<ClusterView, OperatorError> {
+        let deadline = Instant::now() + time_limit;
+        let (mut lost, mut refusals) = (Lost::default(), BTreeMap::new());
+        let mut terminations = SeenTerminations::default();
+        loop {
+            let observe = self.view(Some(spec)).await;
+            let cluster_state = observe.as_ref().ok().and_then(|view| view.cluster_state.as_ref());
+            let spec =
+                &cluster_state.map_or_else(|| Arc::clone(spec), |cluster_state| spec.scaled(&cluster_state.value));
+            let total = targets_of(spec);
+            let waits = match observe {
+                Ok(view) => match seen(spec, &view) {
+                    Ok(_) if let Some(error) = stopped_for_services(&view) => return Err(error),
+                    Ok(found) if found.is_empty() => {
+                        progress.waiting(total, total, "done");
+                        return Ok(view);
+                    }
+                    Ok(found) => {
+                        self.check_refusals(&view, &mut refusals)?;
+                        if let Ok(inventory) = &view.inventory {
+                            self.check_launches(inventory, &mut terminations, progress)?;
+                        }
+                        if let Some(why) = view
+                            .cluster_state
+                            .as_ref()
+                            .and_then(|cluster_state| self.check_action_required(&cluster_state.value))
+                        {
+                            return Err(why);
+                        }
+                        let text = self.translate(&summary(&found));
+                        progress.waiting(total.saturating_sub(missing(spec, &found)), total, &text);
+                        if let Some(cluster_state) =
+                            view.cluster_state.filter(|cluster_state| cluster_state.value.revision != spec.revision)
+                        {
+                            return Err(OperatorError::new(
+                                codes::BASE_MOVED,
+                                format!("another revision was committed: {}", cluster_state.value.revision.short()),
+                            ));
+                        }
+                        text
+                    }
+                    Err(why) => {
+                        if let Some(over) = self.if_destroyed(Some(spec)).await {
+                            return Err(over);
+                        }
+                        // After an error, the next check tries again.
+                        if let Err(error) = self.recover_if_lost(spec, &mut lost, progress).await {
+                            progress.waits_for(&error.in_one_line());
+                        }
+                        progress.waits_for(&why);
+                        why
+                    }
+                },
+                Err(error) => {
+                    progress.waits_for(&error.in_one_line());
+                    error.in_one_line()
+                }
+            };
+            if Instant::now() >= deadline {
+                return Err(OperatorError::new(
+                    codes::NOT_CONVERGED,
+                    format!("the cluster is not up to date after {} s: {waits}", time_limit.as_secs()),
+                )
+                .with_help("the controllers continue; `kitc status` shows the reason"));
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}
+
+impl Operator {
+    /// Fails if the provider keeps refusing the leader a machine, and only a person can change that, as with a quota. One from before
+    /// this command does not count: the operator may have raised the quota since.
+    fn check_refusals(
+        &self,
+        view: &ClusterView,
+        refusals: &mut BTreeMap<Address, Refusals>,
+    ) -> Result<(), OperatorError> {
+        let Ok(inventory) = &view.inventory else { return Ok(()) };
+        // An update without spare quota removes old machines first, and they use the quota until they have ended.
+        let frees_quota = inventory.machines.iter().any(|machine| machine.state == MachineState::ShuttingDown);
+        refusals.retain(|address, _| !frees_quota && inventory.machines_of(address).all(|it| it.state.is_terminal()));
+        let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
+        for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
+            let (Some(address), Condition::Backoff { why, left_ms }) = (&blocked.address, &blocked.reason) else {
+                continue;
+            };
+            let Some(remedy) = why.split_once(':').and_then(|(code, _)| self.connection.provider().remedy(code)) else {
+                continue;
+            };
+            let seen =
+                refusals.entry(address.clone()).or_insert(Refusals { first_seen: Instant::now(), left_ms: *left_ms });
+            let is_new = std::mem::replace(&mut seen.left_ms, *left_ms) < *left_ms;
+            if is_new && seen.first_seen.elapsed() >= REFUSAL_PATIENCE {
+                return Err(OperatorError::new(
+                    codes::NOT_CONVERGED,
+                    format!("the managers cannot create {address}: {why}"),
+                )
+                .with_help(format!(
+                    "{remedy}. The revision is committed; `kitc status` shows when the managers try again"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns an error if the cluster cannot become up to date without a person.
+    fn check_action_required(&self, cluster_state: &ClusterState) -> Option<OperatorError> {
+        let error = |message: String| OperatorError::new(codes::NOT_CONVERGED, message);
+        if cluster_state.destroying {
+            return Some(error("the cluster is being destroyed".to_owned()));
+        }
+        if let Some(why) = &cluster_state.paused {
+            return Some(
+                error(format!("the cluster is paused: {why}"))
+                    .with_help("`kitc resume` continues with the committed revision"),
+            );
+        }
+        if let Some((address, failures)) =
+            cluster_state.failures.iter().find(|(_, failures)| failures.count >= self.connection.policy().max_failures)
+        {
+            let message = format!(
+                "{address}: replacement failed {} times and is on hold; last error: {}",
+                failures.count,
+                self.translate(&failures.last)
+            );
+            return Some(error(message).with_help(format!("`kitc resume {address}` tries again")));
+        }
+        let (group, stopped) =
+            cluster_state.stopped_updates.iter().find(|(_, stopped)| stopped.revision == cluster_state.revision)?;
+        let why = if stopped.why.is_empty() { String::new() } else { format!(": {}", self.translate(&stopped.why)) };
+        Some(
+            error(format!("the update of {group} stopped because {} failed{why}", stopped.because))
+                .with_help("`kitc rollback` restores the previous revision; `kitc resume` tries again"),
+        )
+    }
+}
+
+/// Returns an error if a service keeps the update from continuing without a person.
+fn stopped_for_services(view: &ClusterView) -> Option<OperatorError> {
+    let state = &view.cluster_state.as_ref()?.value;
+    let harmed = state
+        .guard
+        .stopped
+        .clone()
+        .map(|harm| BlockedCondition { address: None, reason: Condition::ServiceHarmed(harm) });
+    let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
+    let is_current = leader.is_some_and(|it| it.status.revision.as_ref() == Some(&state.revision));
+    let mut blocked = leader.iter().filter(|_| is_current && !state.guard.may_end).flat_map(|it| &it.status.blocked);
+    let blocked =
+        harmed.or_else(|| blocked.find(|it| matches!(it.reason, Condition::ServiceWouldEnd { .. })).cloned())?;
+    let address = blocked.address.as_ref().map(|address| format!("{address}: ")).unwrap_or_default();
+    let command = blocked.reason.command(blocked.address.as_ref())?;
+    let error = OperatorError::new(codes::NOT_CONVERGED, format!("{address}{}", blocked.reason));
+    Some(error.with_help(format!("`{command}` continues; `kitc explain {}` has the details", blocked.reason.code())))
+}
+
+fn seen(spec: &Spec, view: &ClusterView) -> Result<Vec<Drift>, String> {
+    let inventory = view.inventory.as_ref().map_err(Clone::clone)?;
+    let cluster_state = view.cluster_state.as_ref().ok_or_else(|| {
+        let error = view.via.as_ref().err();
+        error.map_or("the first manager has not initialized the Swarm yet".to_owned(), OperatorError::in_one_line)
+    })?;
+    let swarm = view.swarm.as_ref().map_err(Clone::clone)?;
+    let mut found = drift(spec, inventory, Some(swarm), Some(&cluster_state.value));
+    // Only the leader has the boot reports of machines, the errors of the provider, and the service that an update waits for.
+    let leader = view.leader.as_ref().and_then(|leader| view.controllers.get(leader));
+    for blocked in leader.iter().flat_map(|controller| &controller.status.blocked) {
+        let is_for_service =
+            matches!(blocked.reason, Condition::ServiceBudget { .. } | Condition::WaitingForTasks { .. });
+        let is_refusal = matches!(&blocked.reason, Condition::Backoff { why, .. } if !why.contains("no effect yet"));
+        if (is_for_service || is_refusal || matches!(blocked.reason, Condition::BootFailed { .. }))
+            && let Some(drift) = found.iter_mut().find(|drift| drift.address == blocked.address)
+        {
+            drift.why = blocked.reason.to_string();
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the number of resources, members and slots.
+pub(crate) fn targets_of(spec: &Spec) -> usize {
+    spec.resources.len() + spec.groups.values().map(|group| group.count as usize).sum::<usize>()
+}
+
+/// Returns the number of resources, members and slots that are not ready or outdated.
+fn missing(spec: &Spec, found: &[Drift]) -> usize {
+    let is_wanted = |address: &Address| {
+        spec.content_of(address).is_some() || spec.resources.iter().any(|resource| resource.address == *address)
+    };
+    let counts = |drift: &&Drift| drift.kind != DriftKind::Stabilizing && drift.address.as_ref().is_some_and(is_wanted);
+    found.iter().filter(counts).count()
+}
+
+/// The first few differences, and the number of the others.
+fn summary(found: &[Drift]) -> String {
+    const SHOWN: usize = 3;
+    let text = |drift: &Drift| match &drift.address {
+        Some(address) => format!("{address}: {}", drift.why),
+        None => drift.why.clone(),
+    };
+    let mut texts: Vec<String> = found.iter().take(SHOWN).map(text).collect();
+    if found.len() > SHOWN {
+        texts.push(format!("and {} more", found.len() - SHOWN));
+    }
+    texts.join("; ")
+}

@@ -1,0 +1,502 @@
+//! Health of a cluster and its members, in the words of `kitc status`, the web page and the metrics.
+
+use std::collections::BTreeMap;
+
+use kit_model::{Availability, NodeRole, NodeState, OperationKind, ServiceShortage, short_duration};
+use kit_planner::Next;
+use serde::Serialize;
+
+use crate::condition::{ConditionGroup, grouped, list};
+use crate::report::{MemberReport, NodeReport, Report};
+
+/// Health of a cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Health {
+    /// All nodes are ready and up to date.
+    Healthy,
+    /// Nodes are created, replaced or removed, because the revision changed.
+    Updating,
+    /// Nodes failed.
+    Degraded,
+    /// The Swarm has no leader.
+    Down,
+    /// A person paused the cluster: Kit changes and repairs nothing.
+    Paused,
+    /// Something does not resolve by itself.
+    ActionRequired,
+    /// The state of some nodes cannot be observed from this machine now.
+    Unknown,
+    /// The first manager has not initialized the Swarm yet.
+    Creating,
+    /// No cluster of this name exists.
+    NotCreated,
+    /// The cluster is being destroyed.
+    Destroying,
+    /// The cluster was destroyed; volumes are kept.
+    Destroyed,
+}
+
+impl Health {
+    /// True if a person should look at the cluster. `kitc status` then exits with 1.
+    #[must_use]
+    pub const fn needs_attention(self) -> bool {
+        !matches!(self, Self::Healthy | Self::Updating | Self::Creating | Self::Destroying | Self::Destroyed)
+    }
+
+    /// The name that people read.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "Healthy",
+            Self::Updating => "Updating",
+            Self::Degraded => "Degraded",
+            Self::Down => "Down",
+            Self::Paused => "Paused",
+            Self::ActionRequired => "Action required",
+            Self::Unknown => "Unknown",
+            Self::Creating => "Creating",
+            Self::NotCreated => "Not created",
+            Self::Destroying => "Destroying",
+            Self::Destroyed => "Destroyed",
+        }
+    }
+}
+
+/// State of a member or slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum MemberState {
+    /// It failed: its machine or node is down, or it is being repaired.
+    NotReady,
+    /// The Swarm does not report the state of its node.
+    Unknown,
+    /// It is being created.
+    Pending,
+    /// An update replaces its machine.
+    Replacing,
+    /// The revision no longer contains it.
+    Removing,
+    /// Its machine runs with its volume, and its node answers.
+    Ready,
+}
+
+impl MemberState {
+    /// The name that people read.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::NotReady => "NotReady",
+            Self::Unknown => "Unknown",
+            Self::Pending => "Pending",
+            Self::Replacing => "Replacing",
+            Self::Removing => "Removing",
+            Self::Ready => "Ready",
+        }
+    }
+}
+
+/// One row of the table of nodes. A cell without a value is `-`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Row {
+    /// The member or slot; or a group and the number of its nodes, if these are summarised.
+    pub name: String,
+    /// `leader`, `manager`, `worker`, or `-` for a machine outside the Swarm.
+    pub role: String,
+    /// `Ready`, `Ready, outdated`, `NotReady`.
+    pub status: String,
+    /// The private IP address.
+    pub ip: String,
+    /// The public IP address.
+    pub public_ip: String,
+    /// The instance type.
+    #[serde(rename = "type")]
+    pub type_name: String,
+    /// IDs of its machines.
+    pub machine: String,
+    /// ID and size of its volume.
+    pub volume: String,
+    /// Age of its machine: `3h`.
+    pub age: String,
+    /// True if all nodes of the row are ready.
+    pub ready: bool,
+}
+
+/// Codes of conditions that the headline or the table shows: paused, no Swarm leader, nodes of a new group.
+const SHOWN_ELSEWHERE: [&str; 3] = ["KIT7001", "KIT7044", "KIT7050"];
+
+/// A group with more nodes than this is summarised in one row.
+const MAX_ROWS_PER_GROUP: usize = 12;
+
+impl Report {
+    pub(crate) fn health_of(&self) -> Health {
+        let count = |state| self.members.iter().filter(|member| member.state == state).count();
+        let is_changing = |member: &MemberReport| match member.state {
+            MemberState::Ready => member.outdated,
+            // After an election, which is part of each update, the nodes are unknown for some seconds.
+            MemberState::Unknown => member.operation == Some(OperationKind::Update),
+            _ => true,
+        };
+        match () {
+            () if self.destroyed => Health::Destroyed,
+            () if self.destroying => Health::Destroying,
+            () if self.uid.is_none() => Health::NotCreated,
+            () if !self.formed && self.listed => Health::Creating,
+            () if !self.formed && self.revision.is_none() => Health::Unknown,
+            () if !self.swarm_visible && !self.needs_recovery => Health::Unknown,
+            () if self.leader_moves => Health::Updating,
+            () if self.unreachable.is_some() => Health::Down,
+            () if self.needs_person() => Health::ActionRequired,
+            () if self.paused.is_some() => Health::Paused,
+            () if count(MemberState::NotReady) > 0 => Health::Degraded,
+            () if self.members.iter().any(is_changing) => Health::Updating,
+            () if self.members.is_empty() || count(MemberState::Unknown) > 0 || !self.listed => Health::Unknown,
+            () if self.resources.iter().all(|one| one.ready) => Health::Healthy,
+            () => Health::Updating,
+        }
+    }
+
+    /// Services of the Swarm that lack tasks.
+    #[must_use]
+    pub fn lacking_services(&self) -> &[ServiceShortage] {
+        self.services.as_ref().map_or(&[], |services| &services.lacking)
+    }
+
+    /// True if a problem does not end without a person.
+    fn needs_person(&self) -> bool {
+        self.controller_down.is_some() || self.all_conditions().any(|condition| condition.action_required)
+    }
+
+    fn all_conditions(&self) -> impl Iterator<Item = &super::ConditionReport> {
+        self.conditions.iter().chain(self.members.iter().flat_map(|member| &member.conditions))
+    }
+
+    /// The cluster's health in one line: `Updating: 2 of 9 nodes up to date`.
+    #[must_use]
+    pub fn headline(&self) -> String {
+        let count = |holds: fn(&MemberReport) -> bool| self.members.iter().filter(|member| holds(member)).count();
+        let nodes = |count: usize| match count {
+            1 => "1 node".to_owned(),
+            count => format!("{count} nodes"),
+        };
+        let all = self.members.len();
+        let ready = count(|member| member.state == MemberState::Ready);
+        let detail = match self.health {
+            Health::Healthy => {
+                let unmanaged = match self.unmanaged_nodes.len() {
+                    0 => String::new(),
+                    count => format!(", {count} not in the file"),
+                };
+                let services = match self.lacking_services().len() {
+                    0 => String::new(),
+                    1 => ", but 1 service lacks tasks".to_owned(),
+                    count => format!(", but {count} services lack tasks"),
+                };
+                format!("{} ready and up to date{unmanaged}{services}", nodes(all))
+            }
+            Health::Updating if self.leader_moves => "another manager becomes the Swarm leader".to_owned(),
+            Health::Updating => {
+                let current = count(|member| member.state == MemberState::Ready && !member.outdated);
+                format!("{current} of {} up to date", nodes(all))
+            }
+            Health::Degraded => {
+                format!("{} of {} NotReady", count(|member| member.state == MemberState::NotReady), nodes(all))
+            }
+            Health::Down => {
+                let managers = || self.members.iter().filter(|member| member.is_manager());
+                let (running, all) = (managers().filter(|member| member.is_running()).count(), managers().count());
+                if !self.listed {
+                    return "Down: no manager answers".to_owned();
+                }
+                let why = if running > all / 2 { "the Swarm has no leader" } else { "quorum lost" };
+                format!("{why}, {running} of {all} managers running. Workers keep running their tasks.")
+            }
+            Health::ActionRequired | Health::Creating => format!("{ready} of {} ready", nodes(all)),
+            Health::Paused => self.paused.clone().unwrap_or_default(),
+            Health::Unknown if !self.swarm_visible => "the Swarm is not reachable from this machine".to_owned(),
+            Health::Unknown if !self.listed => "the provider did not list all machines".to_owned(),
+            Health::Unknown if all == 0 => "the committed revision cannot be read".to_owned(),
+            Health::Unknown => format!("{ready} of {} ready; the others have not reported", nodes(all)),
+            Health::Destroyed => {
+                let volumes: Vec<&str> = self.volumes.iter().map(String::as_str).collect();
+                format!("volumes {} are kept", list(&volumes, MAX_ROWS_PER_GROUP))
+            }
+            Health::NotCreated | Health::Destroying => return self.health.name().to_owned(),
+        };
+        format!("{}: {detail}", self.health.name())
+    }
+
+    /// The committed revision: `Revision 0fe780581234, committed 4m ago by ops@laptop`.
+    #[must_use]
+    pub fn revision_line(&self) -> Option<String> {
+        let revision = self.revision.as_ref()?.short();
+        let Some(commit) = &self.commit else { return Some(format!("Revision {revision}")) };
+        let age = short_duration(self.observed_wall_ms.saturating_sub(commit.at_wall_ms));
+        Some(format!("Revision {revision}, committed {age} ago by {}", commit.by))
+    }
+
+    /// The controller that changes and repairs the cluster: `Controller managers.m1, idle`. None if none does: `causes` has the reason.
+    #[must_use]
+    pub fn controller_line(&self) -> Option<String> {
+        let is_up = self.unreachable.is_none() && self.controller_down.is_none();
+        // Only the controller on the Swarm leader acts.
+        let holder = self.leader.as_ref().or(self.holder.as_ref()).filter(|_| is_up)?;
+        let state = match self.next {
+            Next::Unknown => "state unknown",
+            Next::Nothing | Next::NeedsPerson => "idle",
+            Next::Acts { .. } | Next::Waits | Next::WaitsForElection => "active",
+        };
+        Some(format!("Controller {holder}, {state}"))
+    }
+
+    /// Returns problems and pending changes, one entry for each cause. Those that require action come first.
+    #[must_use]
+    pub fn causes(&self) -> Vec<ConditionGroup> {
+        let problem = |text: &str, command: &str| ConditionGroup {
+            text: text.to_owned(),
+            action_required: true,
+            commands: vec![command.to_owned()],
+        };
+        let note = |text: &str, command: &str| ConditionGroup { action_required: false, ..problem(text, command) };
+        let mut causes = Vec::new();
+        match self.health {
+            Health::Destroyed => return vec![note("to start the cluster again on its volumes", "kitc apply FILE")],
+            Health::Destroying | Health::NotCreated => return causes,
+            Health::Creating => {
+                causes.push(note(
+                    "the first manager is being created. If `kitc apply` was interrupted, run it again with the same options",
+                    "kitc apply FILE",
+                ));
+            }
+            Health::Unknown if !self.swarm_visible => {
+                causes.push(note(
+                    "only a manager knows the state of the nodes, and none answers over SSH",
+                    "kitc status",
+                ));
+            }
+            _ if self.needs_recovery => {}
+            _ => {
+                let down = self.controller_down.as_ref().map(|why| {
+                    let text = format!("controller {why}: changes and repairs are on hold");
+                    match self.controllers_elsewhere {
+                        false => problem(
+                            &format!("{text}. The managers are simulated, so their controllers run in this command"),
+                            "kitc apply FILE --watch",
+                        ),
+                        true => ConditionGroup {
+                            text: format!(
+                                "{text}. Its machine restarts the service `kit`; the service's log has the reason"
+                            ),
+                            action_required: true,
+                            commands: Vec::new(),
+                        },
+                    }
+                });
+                causes.extend(down);
+            }
+        }
+        // The headline says that the Swarm has no leader.
+        let is_new = |condition: &&super::ConditionReport| !SHOWN_ELSEWHERE.contains(&condition.code);
+        if self.health == Health::Paused {
+            causes.push(note("changes and repairs are on hold until the pause ends", "kitc resume"));
+        }
+        causes.extend(grouped(self.all_conditions().filter(is_new)));
+        if let Some(leader) = &self.conditions_on {
+            let ip = self.members.iter().find(|member| member.address == *leader).and_then(|member| member.ip.as_ref());
+            causes.push(ConditionGroup {
+                text: format!("the reasons are known on {leader}, the Swarm leader"),
+                action_required: false,
+                commands: vec![format!("kitc status --via ssh://USER@{}", ip.map_or("MANAGER", String::as_str))],
+            });
+        }
+        for resource in self.resources.iter().filter(|resource| !resource.ready) {
+            let state = if resource.id.is_some() { "is being created" } else { "is not created yet" };
+            let text = format!("{}: {state}", resource.address);
+            causes.push(ConditionGroup { text, action_required: false, commands: Vec::new() });
+        }
+        for shortage in self.lacking_services().iter().take(MAX_ROWS_PER_GROUP) {
+            // Docker allows no character in the name that a shell would interpret.
+            let commands = shortage.why.iter().map(|_| format!("docker service ps --no-trunc {}", shortage.service));
+            let commands = commands.collect();
+            causes.push(ConditionGroup { text: shortage.to_string(), action_required: false, commands });
+        }
+        if let more @ 1.. = self.lacking_services().len().saturating_sub(MAX_ROWS_PER_GROUP) {
+            causes.push(note(&format!("{more} more services lack tasks"), "kitc status --format json"));
+        }
+        let next_step = self.next_step().map(|next| ConditionGroup {
+            text: next.to_string(),
+            action_required: false,
+            commands: Vec::new(),
+        });
+        causes.extend(next_step);
+        causes
+    }
+
+    /// Errors of managers that did not answer. "No leader" is left out: the headline says it.
+    pub fn connection_errors(&self) -> impl Iterator<Item = &str> {
+        let causes = self.unreachable_causes.iter().map(String::as_str);
+        causes.filter(|cause| !cause.contains("does not have a leader"))
+    }
+
+    /// Returns what Kit does next, unless the cluster needs nothing, or another line says who must act.
+    fn next_step(&self) -> Option<&Next> {
+        let is_unfinished =
+            matches!(self.health, Health::Updating | Health::Degraded | Health::Down | Health::ActionRequired);
+        let is_said = match self.next {
+            Next::Acts { .. } => false,
+            Next::NeedsPerson => true,
+            _ => self.health == Health::ActionRequired || self.controller_down.is_some(),
+        };
+        (is_unfinished && !is_said).then_some(&self.next)
+    }
+
+    /// The nodes as rows of a table. Unless `all`, a group with many nodes is one row.
+    #[must_use]
+    pub fn rows(&self, all: bool) -> Vec<Row> {
+        let mut groups: Vec<(&str, Vec<&MemberReport>)> = Vec::new();
+        for member in &self.members {
+            match groups.iter_mut().find(|(group, _)| *group == member.group) {
+                Some((_, members)) => members.push(member),
+                None => groups.push((&member.group, vec![member])),
+            }
+        }
+        let rows = |(group, members): (&str, Vec<&MemberReport>)| match all || members.len() <= MAX_ROWS_PER_GROUP {
+            true => members.into_iter().map(|member| member.row(self.observed_wall_ms)).collect(),
+            false => vec![summary(group, &members)],
+        };
+        groups.into_iter().flat_map(rows).chain(self.unmanaged_nodes.iter().map(NodeReport::unmanaged_row)).collect()
+    }
+}
+
+/// A group with many nodes in one row: `web (40)`, `26 Ready, 14 Pending`.
+fn summary(group: &str, members: &[&MemberReport]) -> Row {
+    let mut counts: BTreeMap<String, usize> = BTreeMap::new();
+    for member in members {
+        let outdated = if member.state == MemberState::Ready && member.outdated { ", outdated" } else { "" };
+        *counts.entry(format!("{}{outdated}", member.state.name())).or_default() += 1;
+    }
+    let mut counts: Vec<(String, usize)> = counts.into_iter().collect();
+    counts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));
+    let counts: Vec<String> = counts.into_iter().map(|(status, count)| format!("{count} {status}")).collect();
+    let none = || NONE.to_owned();
+    Row {
+        name: format!("{group} ({})", members.len()),
+        role: members.iter().map(|member| member.role()).max().map_or_else(none, str::to_owned),
+        status: counts.join("; "),
+        ip: none(),
+        public_ip: none(),
+        type_name: none(),
+        machine: none(),
+        volume: none(),
+        age: none(),
+        ready: members.iter().all(|member| member.state == MemberState::Ready),
+    }
+}
+
+/// A cell without a value.
+const NONE: &str = "-";
+
+impl NodeReport {
+    const fn role_name(&self) -> &'static str {
+        match self.role {
+            NodeRole::Manager if self.leader => "leader",
+            NodeRole::Manager => "manager",
+            NodeRole::Worker => "worker",
+        }
+    }
+
+    /// Returns the row of a node that belongs to no member.
+    fn unmanaged_row(&self) -> Row {
+        let state = match self.state {
+            NodeState::Ready => MemberState::Ready,
+            NodeState::Unknown => MemberState::Unknown,
+            NodeState::Down | NodeState::Disconnected => MemberState::NotReady,
+        };
+        let none = || NONE.to_owned();
+        Row {
+            name: self.id.clone(),
+            role: self.role_name().to_owned(),
+            status: format!("{}, not in the file", state.name()),
+            ip: self.ip.map_or_else(none, |ip| ip.to_string()),
+            public_ip: none(),
+            type_name: none(),
+            machine: none(),
+            volume: none(),
+            age: none(),
+            ready: state == MemberState::Ready,
+        }
+    }
+}
+
+impl MemberReport {
+    fn is_running(&self) -> bool {
+        self.machines.iter().any(|machine| machine.state == kit_model::MachineState::Running)
+    }
+
+    fn role(&self) -> &'static str {
+        // The role in the Swarm counts, not that in the file.
+        let node = self.nodes.iter().max_by_key(|node| (node.leader, node.state == NodeState::Ready));
+        match (node, self.role) {
+            (Some(node), _) => node.role_name(),
+            (None, kit_model::Role::Manager) => "manager",
+            (None, kit_model::Role::Worker) => "worker",
+            (None, kit_model::Role::Plain | kit_model::Role::Stateful) => NONE,
+        }
+    }
+
+    fn is_manager(&self) -> bool {
+        self.role == kit_model::Role::Manager
+    }
+
+    /// Its state with what else an operator wants to know: `Ready, outdated`.
+    #[must_use]
+    pub fn status(&self) -> String {
+        let mut status = self.state.name().to_owned();
+        if self.conditions.iter().any(|condition| condition.action_required) {
+            status.push_str(", action required");
+        } else if self.state == MemberState::NotReady && self.operation == Some(OperationKind::Repair) {
+            status.push_str(", repairing");
+        }
+        if self.state == MemberState::Ready && self.outdated {
+            status.push_str(", outdated");
+        }
+        for node in &self.nodes {
+            match (self.role, node.role) {
+                (kit_model::Role::Worker, NodeRole::Manager) => status.push_str(", promoted"),
+                (kit_model::Role::Manager, NodeRole::Worker) if self.state == MemberState::NotReady => {
+                    status.push_str(", demoted");
+                }
+                _ => {}
+            }
+            match node.availability {
+                Availability::Active => {}
+                Availability::Pause => status.push_str(", paused"),
+                Availability::Drain => status.push_str(", drained"),
+            }
+        }
+        status
+    }
+
+    fn row(&self, now_ms: u64) -> Row {
+        let ids: Vec<&str> = self.machines.iter().map(|machine| machine.id.as_str()).collect();
+        let newest = self.machines.last();
+        let or_none = |value: Option<String>| value.unwrap_or_else(|| NONE.to_owned());
+        let volumes = self.volume.iter().chain(&self.data_volume).map(|volume| match &volume.size {
+            Some(size) => format!("{} {size}", volume.id),
+            None => volume.id.clone(),
+        });
+        let created = newest.and_then(|machine| machine.created_wall_ms);
+        Row {
+            name: self.address.to_string(),
+            role: self.role().to_owned(),
+            status: self.status(),
+            ip: or_none(self.ip.clone()),
+            public_ip: or_none(newest.and_then(|machine| Some(machine.public_ip?.to_string()))),
+            type_name: or_none(newest.and_then(|machine| machine.type_name.clone())),
+            machine: if ids.is_empty() { NONE.to_owned() } else { ids.join(", ") },
+            volume: or_none(volumes.reduce(|all, next| format!("{all}, {next}"))),
+            age: or_none(created.map(|created| short_duration(now_ms.saturating_sub(created)))),
+            ready: self.state == MemberState::Ready,
+        }
+    }
+}

@@ -1,0 +1,71 @@
+//! Revisions of a cluster.
+
+use std::collections::BTreeMap;
+
+use kit_controller::spec_of;
+use kit_graph::Graph;
+use kit_model::{RevisionId, Spec};
+use kit_system::OperatorError;
+use serde::Serialize;
+
+use crate::Operator;
+use crate::dry_run::{ChangedValue, changed_values};
+
+/// One revision.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct HistoryEntry {
+    /// Its ID.
+    pub revision: RevisionId,
+    /// True for the committed revision.
+    pub current: bool,
+    /// Author of the last commit, as `user@host`. None for the cluster's first revision.
+    pub by: Option<String>,
+    /// Time of the commit, in milliseconds since 1970.
+    pub at_wall_ms: Option<u64>,
+    /// Groups that were completely updated to it.
+    pub good_for: Vec<String>,
+    /// Number of machines by group, or the minimum of a range. Empty if the revision cannot be read.
+    pub groups: BTreeMap<String, u32>,
+    /// Values that differ from the previous revision. Empty for the first one, or if one of the two cannot be read.
+    pub changed: Vec<ChangedValue>,
+}
+
+impl Operator {
+    /// Returns the committed revision and the previous ones, newest first.
+    ///
+    /// # Errors
+    /// If no manager answers, or nothing was committed yet.
+    pub async fn history(&self, spec: Option<&Spec>) -> Result<Vec<HistoryEntry>, OperatorError> {
+        let reached = self.reach_for(spec).await?;
+        let cluster_state = reached.cluster_state.clone().ok_or_else(|| self.not_formed())?.value;
+        let mut entries: Vec<HistoryEntry> = Vec::with_capacity(1 + cluster_state.history.len());
+        let mut after: Option<Graph> = None;
+        for revision in std::iter::once(&cluster_state.revision).chain(&cluster_state.history) {
+            let bytes = self.revision_at(&reached, revision).await.ok();
+            let spec = bytes.as_deref().and_then(|bytes| spec_of(bytes, revision).ok());
+            let graph = bytes.as_deref().and_then(|bytes| Graph::from_bytes(bytes).ok());
+            if let (Some(entry), Some(before), Some(after)) = (entries.last_mut(), &graph, &after) {
+                entry.changed = changed_values(before, after);
+            }
+            after = graph;
+            let commit = cluster_state.commits.get(revision);
+            entries.push(HistoryEntry {
+                revision: revision.clone(),
+                current: *revision == cluster_state.revision,
+                by: commit.map(|commit| commit.by.clone()),
+                at_wall_ms: commit.map(|commit| commit.at_wall_ms),
+                good_for: (spec.iter().flat_map(|spec| spec.groups.keys()))
+                    .filter(|group| cluster_state.last_good.get(group) == Some(revision))
+                    .cloned()
+                    .collect(),
+                groups: spec
+                    .into_iter()
+                    .flat_map(|spec| spec.groups)
+                    .map(|(name, group)| (name, group.count))
+                    .collect(),
+                changed: Vec::new(),
+            });
+        }
+        Ok(entries)
+    }
+}

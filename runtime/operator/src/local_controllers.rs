@@ -1,0 +1,97 @@
+//! Controllers of this process: one on a manager, or one for each simulated manager.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::sync::Arc;
+
+use kit_controller::{Controller, ControllerExit, Hooks, IfRunning, StateDirectory};
+use kit_model::Address;
+use kit_system::event_log::EventSink;
+use kit_system::{OperatorError, codes};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::Connection;
+
+/// Controllers that run in this process.
+pub struct ControllerSet {
+    connection: Arc<Connection>,
+    events: Arc<dyn EventSink>,
+    if_running: IfRunning,
+    hooks: Hooks,
+    members: BTreeSet<Address>,
+    tasks: JoinSet<(Address, io::Result<ControllerExit>)>,
+    stop: watch::Sender<bool>,
+}
+
+impl ControllerSet {
+    /// Starts the controller of each of `members`. `if_running` selects what happens if another process runs one.
+    ///
+    /// # Errors
+    /// If the directory of one cannot be created.
+    pub fn start(
+        connection: &Arc<Connection>,
+        members: &[Address],
+        events: &Arc<dyn EventSink>,
+        if_running: IfRunning,
+        hooks: Hooks,
+    ) -> Result<Self, OperatorError> {
+        let (connection, events, stop) = (Arc::clone(connection), Arc::clone(events), watch::Sender::new(false));
+        let mut hosted =
+            Self { connection, events, if_running, hooks, members: BTreeSet::new(), tasks: JoinSet::new(), stop };
+        hosted.host(members)?;
+        Ok(hosted)
+    }
+
+    /// Starts the controllers of `members` that do not run here yet.
+    ///
+    /// # Errors
+    /// If the directory of one cannot be created.
+    pub fn host(&mut self, members: &[Address]) -> Result<(), OperatorError> {
+        for member in members {
+            if !self.members.insert(member.clone()) {
+                continue;
+            }
+            let directory = self.connection.member_directory(member);
+            let state = StateDirectory::open(&directory).map_err(|error| {
+                OperatorError::new(codes::STATE_UNREADABLE, format!("cannot create {}: {error}", directory.display()))
+            })?;
+            let controller = Controller {
+                member: member.clone(),
+                context: self.connection.context_of(member),
+                state: Arc::new(state),
+                policy: self.connection.policy(),
+                events: Arc::clone(&self.events),
+                hooks: self.hooks,
+            };
+            let (member, if_running, stopping) = (member.clone(), self.if_running, self.stop.subscribe());
+            self.tasks.spawn(async move {
+                let end = controller.run(if_running, stopping).await;
+                (member, end)
+            });
+        }
+        Ok(())
+    }
+
+    /// Waits for the next controller to end. None once all have ended.
+    ///
+    /// # Errors
+    /// If its lock file cannot be opened, or it crashed.
+    pub async fn ended(&mut self) -> Option<Result<(Address, ControllerExit), OperatorError>> {
+        Some(match self.tasks.join_next().await? {
+            Ok((member, Ok(end))) => Ok((member, end)),
+            Ok((member, Err(error))) => Err(OperatorError::new(
+                codes::STATE_UNREADABLE,
+                format!("cannot lock the controller of {member}: {error}"),
+            )),
+            Err(error) => Err(OperatorError::new(codes::STATE_UNREADABLE, format!("a controller crashed: {error}"))),
+        })
+    }
+
+    /// Stops all and waits until they have ended.
+    pub async fn stop(mut self) {
+        // The channel is closed if all have ended.
+        let _ = self.stop.send(true);
+        while self.tasks.join_next().await.is_some() {}
+    }
+}

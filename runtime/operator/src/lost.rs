@@ -1,0 +1,57 @@
+//! A cluster that loses its quorum while an operator follows its first minutes. The managers that are left may never have read the
+//! cluster's state, and cannot repair it then.
+
+use kit_model::{Address, Inventory, Spec};
+use kit_system::OperatorError;
+
+use crate::{Operator, Progress, Recovery};
+
+/// Since when each complete listing showed too few running managers, on the clock of leases.
+#[derive(Debug, Default)]
+pub(crate) struct Lost {
+    since_ms: Option<u64>,
+}
+
+impl Operator {
+    /// Recovers the managers, as `kitc recover` does, once listings have shown for long enough that too few of those that joined have a
+    /// machine. Call it repeatedly while no manager answers.
+    pub(crate) async fn recover_if_lost(
+        &self,
+        spec: &Spec,
+        lost: &mut Lost,
+        progress: &dyn Progress,
+    ) -> Result<(), OperatorError> {
+        let Some(cluster_claim) = self.cluster_claim().await? else { return Ok(()) };
+        let inventory = self.list(&cluster_claim.uid, Some(spec)).await?;
+        if !inventory.complete {
+            return Ok(());
+        }
+        let (joined, running) = joined(spec, &inventory);
+        if joined == 0 || running > joined / 2 {
+            lost.since_ms = None;
+            return Ok(());
+        }
+        let policy = self.connection.policy();
+        // A manager that runs and knows the cluster does the same, a little earlier.
+        let others_ms = if running == 0 { 0 } else { 2 * policy.recovery_stagger_ms };
+        let now = self.connection.clock_now();
+        if now.since(*lost.since_ms.get_or_insert(now.boot_ms)) < policy.recovery_after_ms + others_ms {
+            return Ok(());
+        }
+        progress.step(&format!(
+            "{running} of {joined} managers have a machine; creating new ones for the others, with their volumes"
+        ));
+        self.recover(spec, &Recovery::default(), progress).await?;
+        lost.since_ms = None;
+        Ok(())
+    }
+}
+
+/// Returns how many managers joined, by the marks of their volumes, and how many of these have a live machine.
+fn joined(spec: &Spec, inventory: &Inventory) -> (usize, usize) {
+    let members = spec.manager_group().into_iter().flat_map(|group| &group.members);
+    let joined = members.filter(|address| inventory.volume_of(address).is_some_and(|volume| volume.formed));
+    let runs = |address: &&Address| inventory.machines_of(address).any(|machine| !machine.state.is_terminal());
+    let joined: Vec<&Address> = joined.collect();
+    (joined.len(), joined.iter().copied().filter(runs).count())
+}

@@ -1,0 +1,114 @@
+//! The operator, and its calls of the provider.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use kit_model::{ClusterClaim, ClusterUid, Inventory, ProviderError, Spec};
+use kit_system::{OperatorError, codes};
+use tokio::time::timeout;
+
+use crate::Connection;
+
+/// Operations of an operator on one cluster.
+#[derive(Clone)]
+pub struct Operator {
+    /// Access to the cluster.
+    pub connection: Arc<Connection>,
+}
+
+/// Receiver of progress messages.
+pub trait Progress: Send + Sync {
+    /// Something was done or decided.
+    fn step(&self, message: &str);
+
+    /// `done` of `total` are up to date. The message is what the command waits for.
+    fn waiting(&self, done: usize, total: usize, message: &str);
+
+    /// The message is what the command waits for. The last counts stay.
+    fn waits_for(&self, message: &str);
+}
+
+impl Operator {
+    /// Returns the operations on the cluster of `connection`.
+    #[must_use]
+    pub fn new(connection: Connection) -> Self {
+        Self { connection: Arc::new(connection) }
+    }
+
+    /// Returns a message about machines and volumes in the words of the cluster's provider.
+    #[must_use]
+    pub fn translate(&self, message: &str) -> String {
+        self.connection.provider().wording().translate(message)
+    }
+
+    /// True if the cluster's machines are hosts that Kit did not create.
+    #[must_use]
+    pub fn has_hosts(&self) -> bool {
+        self.connection.provider().hosts().is_some()
+    }
+
+    pub(crate) fn time_limit(&self) -> Duration {
+        Duration::from_millis(self.connection.policy().call_timeout_ms)
+    }
+
+    /// Returns the cluster's claim on its name, if it exists.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn cluster_claim(&self) -> Result<Option<ClusterClaim>, OperatorError> {
+        self.call_provider(self.connection.provider().cluster_claim(self.connection.cluster())).await
+    }
+
+    /// Returns the cluster's inventory.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn list(&self, uid: &ClusterUid, spec: Option<&Spec>) -> Result<Inventory, OperatorError> {
+        let ips: BTreeSet<IpAddr> =
+            spec.iter().flat_map(|spec| spec.members.values()).filter_map(|member| member.ip).collect();
+        let ips: Vec<IpAddr> = ips.into_iter().collect();
+        self.call_provider(self.connection.provider().list(uid, &ips)).await
+    }
+
+    pub(crate) async fn call_provider<T>(
+        &self,
+        question: impl Future<Output = Result<T, ProviderError>>,
+    ) -> Result<T, OperatorError> {
+        let answer = self.within_time_limit(question).await;
+        answer.map_err(|error| self.provider_error(&error))
+    }
+
+    /// Converts an error of the provider, with its remedy.
+    pub(crate) fn provider_error(&self, error: &ProviderError) -> OperatorError {
+        self.with_remedy(OperatorError::new(codes::PROVIDER_SILENT, error.to_string()), &error.code)
+    }
+
+    /// Adds what a person must do about the provider's error `code`, if the provider knows that.
+    pub(crate) fn with_remedy(&self, error: OperatorError, code: &str) -> OperatorError {
+        OperatorError {
+            help: self.connection.provider().remedy(code).map(str::to_owned).or(error.help.clone()),
+            ..error
+        }
+    }
+
+    /// Returns the operator that works through a manager, which the provider finds. None if no manager runs, or if this one needs none.
+    ///
+    /// # Errors
+    /// If the provider or none of the running managers answers.
+    pub async fn connect(&self) -> Result<Option<Self>, OperatorError> {
+        Ok(self.connection.find_manager().await?.map(Self::new))
+    }
+
+    /// Returns the provider's answer. After a timeout, a request that changes something may still take effect.
+    pub(crate) async fn within_time_limit<T>(
+        &self,
+        request: impl Future<Output = Result<T, ProviderError>>,
+    ) -> Result<T, ProviderError> {
+        let time_limit = self.time_limit();
+        let silent =
+            |_| ProviderError::new("", format!("the provider did not answer within {} s", time_limit.as_secs()));
+        timeout(time_limit, request).await.map_err(silent)?
+    }
+}

@@ -1,0 +1,107 @@
+//! Quorum of the Swarm's managers.
+
+use std::fmt;
+
+use kit_model::{Inventory, MachineState, Node, SwarmView};
+use kit_planner::Voters;
+use serde::Serialize;
+
+/// Voting managers of the Swarm.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Quorum {
+    /// All voting managers.
+    pub voters: u32,
+    /// Voting managers that answer.
+    pub healthy: u32,
+    /// The majority: with fewer, the Swarm has no leader.
+    pub needed: u32,
+}
+
+impl Quorum {
+    /// Counts the voting managers. Those whose machine does not run do not answer, even if the Swarm has not noticed yet.
+    ///
+    /// None just after an election, until the new leader has heard from each manager.
+    pub(crate) fn of(swarm: &SwarmView, inventory: Option<&Inventory>) -> Option<Self> {
+        let is_unknown = |node: &Node| node.manager.is_some() && node.is_unknown();
+        let voters = Voters::of(swarm);
+        if voters.entries() == 0 || swarm.nodes.iter().any(is_unknown) {
+            return None;
+        }
+        let is_stopped = |node: &&Node| {
+            let machines = inventory.filter(|inventory| inventory.complete).zip(node.address.as_ref());
+            machines.is_some_and(|(inventory, address)| {
+                let mut machines = inventory.machines_of(address).peekable();
+                machines.peek().is_some()
+                    && machines.all(|it| !matches!(it.state, MachineState::Running | MachineState::Unknown))
+            })
+        };
+        let stopped = swarm.nodes.iter().filter(|node| node.is_healthy_voter()).filter(is_stopped).count();
+        let healthy = voters.healthy().saturating_sub(u32::try_from(stopped).unwrap_or(u32::MAX));
+        Some(Self { voters: voters.entries(), healthy, needed: voters.majority() })
+    }
+}
+
+impl fmt::Display for Quorum {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Quorum {}/{}, ", self.healthy, self.voters)?;
+        match self.healthy.checked_sub(self.needed) {
+            // The numbers come from a leader, so the quorum is not lost yet.
+            None => write!(f, "at risk: {} needed", self.needed),
+            Some(1) => write!(f, "tolerates 1 failure"),
+            Some(count) => write!(f, "tolerates {count} failures"),
+        }
+    }
+}
+
+/// Forecast of the Swarm's quorum for a planned change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct QuorumForecast {
+    /// Managers that answer now.
+    pub now: u32,
+    /// The fewest that answer during the change.
+    pub during: u32,
+    /// Managers after the change.
+    pub after: u32,
+    /// The majority of the voting managers.
+    pub needed: u32,
+    /// True just after an election, until the new leader has heard from each manager. `now` and `during` are then too low.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub unknown: bool,
+}
+
+impl QuorumForecast {
+    /// `interrupts`: the change replaces or removes a manager. Kit does that one at a time, and keeps a majority if there is one.
+    pub(crate) fn of(swarm: &SwarmView, interrupts: bool, after: u32) -> Self {
+        let voters = Voters::of(swarm);
+        let (now, needed) = (voters.healthy(), voters.majority());
+        let during = match (interrupts, voters.entries()) {
+            (false, _) => now,
+            // New managers join before the only one is replaced.
+            (true, 0 | 1) if after > 1 => now,
+            (true, 0 | 1) => 0,
+            (true, _) => now.saturating_sub(1).max(needed).min(now),
+        };
+        let unknown = swarm.nodes.iter().any(|node| node.manager.is_some() && node.is_unknown());
+        Self { now, during, after, needed, unknown }
+    }
+}
+
+impl fmt::Display for QuorumForecast {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { now, during, after, needed, unknown } = self;
+        if *unknown {
+            return write!(
+                f,
+                "Quorum: unknown (the new Swarm leader has not heard from all managers yet, {after} after)"
+            );
+        }
+        let verdict = match () {
+            () if now < needed => "at risk already",
+            () if during < needed => "lost during the update",
+            () => "safe",
+        };
+        let plural = if *now == 1 { "" } else { "s" };
+        write!(f, "Quorum: {verdict} ({now} manager{plural} now, {during} during the update, {after} after)")?;
+        if *after < 3 { write!(f, ". Afterwards no failure is tolerated") } else { Ok(()) }
+    }
+}

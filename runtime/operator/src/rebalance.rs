@@ -1,0 +1,182 @@
+//! Spreads the tasks of services over the nodes again, one service after another.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use kit_controller::describe_failure;
+use kit_model::{
+    Availability, ClusterState, DrainHazard, NodeId, ServiceChange, SwarmService, SwarmView, Versioned, Workload,
+};
+use kit_planner::{RebalanceObstacle, ServiceHealth, service_health, uneven_services};
+use kit_system::{OperatorError, codes};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::Operator;
+use crate::swarm_services::has_unknown_tasks;
+
+/// Time in which Docker reports that it has begun an update.
+const UPDATE_BEGINS_WITHIN: Duration = Duration::from_secs(10);
+
+/// Time in which Kit ends the last operation of an update, after `kitc status` has become Healthy.
+const SETTLES_WITHIN: Duration = Duration::from_secs(60);
+
+/// Progress of [`Operator::rebalance`] for one service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Rebalancing {
+    /// Its tasks are restarted, or would be in a dry run.
+    Restarts {
+        /// Number of tasks at a time.
+        parallelism: u32,
+    },
+    /// It is not spread evenly, and stays so.
+    Stays(RebalanceObstacle),
+}
+
+impl Operator {
+    /// Restarts each service that Docker then spreads more evenly, within its disruption budget. `report` gets its name first. Each service
+    /// may lack tasks or wait for one for `time_limit`.
+    ///
+    /// # Errors
+    /// If no manager answers, Kit is changing nodes, or a service does not recover. The remaining services are not touched.
+    pub async fn rebalance(
+        &self,
+        is_dry_run: bool,
+        time_limit: Duration,
+        report: &mut dyn FnMut(&str, Rebalancing),
+    ) -> Result<(), OperatorError> {
+        let mut done = BTreeSet::new();
+        loop {
+            let swarm = self.settled_swarm().await?;
+            let services = health_in(&swarm);
+            // An earlier run was interrupted, or a drain that is no longer needed.
+            let is_emptied =
+                |id: &NodeId| swarm.nodes.iter().any(|it| it.id == *id && it.availability == Availability::Pause);
+            let is_left = |it: &&SwarmService| {
+                it.leaving.as_ref().is_some_and(|nodes| !nodes.iter().any(is_emptied)) && !is_paused(it)
+            };
+            if let Some(service) = services.iter().map(|health| health.service).find(is_left).filter(|_| !is_dry_run) {
+                self.finish_restart(&service.name, time_limit).await?;
+                continue;
+            }
+            let mut next = None;
+            for uneven in uneven_services(&services) {
+                if !done.insert(uneven.service.name.clone()) {
+                    continue;
+                }
+                match uneven.change {
+                    Ok(change @ ServiceChange::Spread { parallelism, .. }) => {
+                        report(&uneven.service.name, Rebalancing::Restarts { parallelism });
+                        next = (!is_dry_run).then_some((uneven.service, change));
+                    }
+                    Ok(_) => {}
+                    Err(obstacle) => report(&uneven.service.name, Rebalancing::Stays(obstacle)),
+                }
+                if next.is_some() {
+                    break;
+                }
+            }
+            let Some((service, change)) = next else { return Ok(()) };
+            self.change_service(service, change).await?;
+            self.finish_restart(&service.name, time_limit).await?;
+        }
+    }
+
+    /// Returns the Swarm with its tasks, unless Kit is changing nodes.
+    async fn settled_swarm(&self) -> Result<SwarmView, OperatorError> {
+        let (begun, mut view) = (Instant::now(), self.view(None).await?);
+        let is_busy =
+            |state: &Versioned<ClusterState>| !state.value.operations.is_empty() || !state.value.batches.is_empty();
+        while view.cluster_state.as_ref().is_some_and(is_busy) && begun.elapsed() < SETTLES_WITHIN {
+            sleep(self.connection.poll_interval()).await;
+            view = self.view(None).await?;
+        }
+        let state = &view.cluster_state.as_ref().ok_or_else(|| self.not_formed())?.value;
+        let later = |why: String| {
+            let error = OperatorError::new(codes::CHANGE_REFUSED, format!("cannot rebalance now: {why}"));
+            error.with_help("run the same command again when `kitc status` is Healthy")
+        };
+        let changing = state.operations.keys().map(|address| address.as_str());
+        if let Some(name) = changing.chain(state.batches.iter().map(|batch| batch.group.as_str())).next() {
+            return Err(later(format!("Kit is creating, updating or repairing {name}")));
+        }
+        let swarm = view.swarm.clone().map_err(later)?;
+        match &swarm.workload {
+            Workload::Unreadable(why) => Err(later(why.clone())),
+            _ if has_unknown_tasks(&swarm) => Err(later("the Swarm does not know the state of all nodes".to_owned())),
+            _ => Ok(swarm),
+        }
+    }
+
+    /// Waits until Docker has restarted all tasks of a service, and restores its settings.
+    async fn finish_restart(&self, name: &str, time_limit: Duration) -> Result<(), OperatorError> {
+        let begun = Instant::now();
+        let (mut has_begun, mut progress) = (false, (begun, Vec::new()));
+        loop {
+            sleep(self.connection.poll_interval()).await;
+            let swarm = self.view(None).await.ok().and_then(|view| view.swarm.ok()).unwrap_or_default();
+            let is_known = matches!(swarm.workload, Workload::Services(_));
+            let services = health_in(&swarm);
+            let failed = |why: String| {
+                let error = OperatorError::new(codes::NOT_CONVERGED, why);
+                error.with_help(format!(
+                    "`docker service ps --no-trunc {name}` on a manager shows its tasks; \
+                     once they run, `kitc rebalance` restores its update settings"
+                ))
+            };
+            let Some(health) = services.iter().find(|health| health.service.name == name) else {
+                match () {
+                    // Its owner has removed it.
+                    () if is_known => return Ok(()),
+                    () if progress.0.elapsed() < time_limit => continue,
+                    () => {
+                        return Err(failed(format!("cannot read the Swarm's services for {} s", time_limit.as_secs())));
+                    }
+                }
+            };
+            let service = health.service;
+            has_begun |= service.is_updating || begun.elapsed() >= UPDATE_BEGINS_WITHIN;
+            if service.tasks != progress.1 {
+                progress = (Instant::now(), service.tasks.clone());
+            }
+            match () {
+                // Its owner has deployed it again.
+                () if service.leaving.is_none() && has_begun => return Ok(()),
+                () if is_paused(service) => {
+                    return Err(failed(format!("Docker paused the restart after a failure: {}", health.shortage())));
+                }
+                () if has_begun && !service.is_updating && health.missing() == 0 => {
+                    return self.change_service(service, ServiceChange::Restore).await;
+                }
+                () if progress.0.elapsed() >= time_limit => {
+                    return Err(failed(format!("no progress for {} s: {}", time_limit.as_secs(), health.shortage())));
+                }
+                () => {}
+            }
+        }
+    }
+
+    async fn change_service(&self, service: &SwarmService, change: ServiceChange) -> Result<(), OperatorError> {
+        let reached = self.reach_for(None).await?;
+        let call = self.call(&service.address(), service.action(change));
+        let sent = timeout(self.time_limit(), reached.context.swarm.send(&call, &|| Ok(()))).await;
+        match sent.map_or_else(|elapsed| Some(elapsed.to_string()), |outcome| describe_failure(&outcome)) {
+            None => Ok(()),
+            Some(why) => {
+                let error =
+                    OperatorError::new(codes::NOT_CONVERGED, format!("cannot change service {}: {why}", service.name));
+                Err(error.with_help("run the same command again"))
+            }
+        }
+    }
+}
+
+fn is_paused(service: &SwarmService) -> bool {
+    service.hazard == Some(DrainHazard::PausedUpdate)
+}
+
+fn health_in(swarm: &SwarmView) -> Vec<ServiceHealth<'_>> {
+    match &swarm.workload {
+        Workload::Services(services) => service_health(swarm, services, |_| false),
+        Workload::NotRead | Workload::Unreadable(_) => Vec::new(),
+    }
+}

@@ -1,0 +1,79 @@
+//! Copies of the files of controllers on other machines. With the docker provider, all managers are accessible. Over SSH, only the manager at
+//! the other end is.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use kit_model::Address;
+use tempfile::TempDir;
+use tokio::time::timeout;
+
+use crate::Operator;
+
+/// Temporary directory with copied files, in a subdirectory for each member.
+pub struct CopiedFiles {
+    directory: TempDir,
+}
+
+impl CopiedFiles {
+    /// Creates the directory.
+    ///
+    /// # Errors
+    /// If it cannot be created.
+    pub fn create() -> std::io::Result<Self> {
+        Ok(Self { directory: tempfile::Builder::new().prefix("kit-").tempdir()? })
+    }
+
+    /// Returns the path of the directory.
+    #[must_use]
+    pub fn members(&self) -> &Path {
+        self.directory.path()
+    }
+
+    /// True if nothing was copied yet.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        fs::read_dir(self.members()).is_ok_and(|mut members| members.next().is_none())
+    }
+
+    /// Returns the directory of a member.
+    #[must_use]
+    pub fn of(&self, member: &Address) -> PathBuf {
+        self.directory.path().join(member.as_str())
+    }
+}
+
+impl Operator {
+    /// Copies files of the controllers of `members`. After an error, the last copy stays.
+    ///
+    /// # Errors
+    /// The last error.
+    pub async fn bring(&self, brought: &CopiedFiles, members: &[Address], names: &[&str]) -> Result<(), String> {
+        let mut outcome = Ok(());
+        for member in members {
+            let directory = brought.of(member);
+            for name in names {
+                let answer = timeout(self.time_limit(), self.connection.remote_file(member, name)).await;
+                match answer.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
+                    // A file that cannot be written is not shown.
+                    Ok(Some(bytes)) => {
+                        let _ = fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join(name), bytes));
+                    }
+                    Ok(None) => {}
+                    Err(why) => outcome = Err(why),
+                }
+            }
+        }
+        outcome
+    }
+
+    /// Returns the managers on other machines whose files are accessible.
+    pub async fn remote_managers(&self) -> Vec<Address> {
+        if let Some(only) = self.connection.manager() {
+            return vec![only.clone()];
+        }
+        let Ok(Some(cluster_claim)) = self.cluster_claim().await else { return Vec::new() };
+        let Ok(inventory) = self.list(&cluster_claim.uid, None).await else { return Vec::new() };
+        super::reach::candidates(None, Some(&inventory))
+    }
+}

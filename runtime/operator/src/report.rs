@@ -1,0 +1,754 @@
+//! State of a cluster, collected for `kitc status`, the web page and the metrics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kit_controller::{PublishedStatus, STATUS_AT_LEAST_EVERY_MS, status_in};
+use kit_model::{
+    Address, Availability, BlockedCondition, ClusterState, Condition, HostProblem, Inventory, LeaseState, LoadBalancer,
+    MachineState, Node, NodeId, NodeRole, NodeState, OperationKind, Reachability, RevisionId, Role, Spec, VolumeState,
+};
+use kit_planner::{ControllerRole, Drift, DriftKind, Next, Outlook, drift, outlook};
+use kit_system::OperatorError;
+use serde::{Serialize, Serializer};
+
+use crate::autoscale::AutoscaleReport;
+use crate::condition::ConditionReport;
+use crate::destroyed::kept_volumes;
+use crate::health::{Health, MemberState};
+use crate::quorum::Quorum;
+use crate::swarm_services::ServicesReport;
+use crate::view::ClusterView;
+use crate::{Operator, Route};
+
+/// Code of [`Condition::ServiceHarmed`].
+const SERVICE_HARMED: &str = "KIT7092";
+
+/// State of a cluster.
+#[derive(Debug, Clone, Serialize)]
+pub struct Report {
+    /// The cluster's name.
+    pub cluster: String,
+    /// Its health, from the fields below.
+    pub health: Health,
+    /// True if everything is ready and up to date, and no operation is open.
+    pub converged: bool,
+    /// The next step of Kit, from the controller's plan.
+    pub next: Next,
+    /// Random ID of the cluster. None before its first `apply`.
+    pub uid: Option<String>,
+    /// True once the Swarm was initialized.
+    pub formed: bool,
+    /// True if the provider listed all machines and volumes.
+    pub listed: bool,
+    /// The Swarm leader.
+    pub leader: Option<Address>,
+    /// Voting managers. None while the Swarm has no leader.
+    pub quorum: Option<Quorum>,
+    /// The manager that answered.
+    pub via: Option<Address>,
+    /// False if only the provider is reachable from this machine, not the Swarm.
+    pub swarm_visible: bool,
+    /// Why no manager answered.
+    pub unreachable: Option<String>,
+    /// The error of each manager that was asked.
+    pub unreachable_causes: Vec<String>,
+    /// Why no controller changes and repairs the cluster: `is not running`.
+    pub controller_down: Option<String>,
+    /// True while an update moves the Swarm's leadership to another manager, so that the former leader can be replaced.
+    #[serde(skip)]
+    pub leader_moves: bool,
+    /// True if the managers run their controllers themselves, as on EC2 and Docker.
+    #[serde(skip)]
+    pub controllers_elsewhere: bool,
+    /// The manager whose machine alone has the conditions of pending members.
+    pub conditions_on: Option<Address>,
+    /// True if only `kitc recover` gives the Swarm a leader again.
+    pub needs_recovery: bool,
+    /// The committed revision.
+    pub revision: Option<RevisionId>,
+    /// Author and time of the commit. None for the cluster's first revision.
+    pub commit: Option<kit_model::Commit>,
+    /// The lease holder's fencing token.
+    pub epoch: Option<u64>,
+    /// The member whose controller had the lease last.
+    pub holder: Option<Address>,
+    /// State of its lease.
+    #[serde(rename = "permit")]
+    pub lease: Option<LeaseState>,
+    /// Why the cluster is paused.
+    pub paused: Option<String>,
+    /// True while `kitc destroy` removes the cluster.
+    pub destroying: bool,
+    /// True if the cluster was destroyed and volumes are kept.
+    pub destroyed: bool,
+    /// IDs of all volumes, retired ones included.
+    pub volumes: Vec<String>,
+    /// Conditions of the whole cluster, of groups and of resources.
+    pub conditions: Vec<ConditionReport>,
+    /// Members and slots, group by group.
+    pub members: Vec<MemberReport>,
+    /// Nodes of the Swarm that belong to no member or slot.
+    pub unmanaged_nodes: Vec<NodeReport>,
+    /// Services of the Swarm. None if their tasks are unknown.
+    #[serde(skip_serializing_if = "has_no_services")]
+    pub services: Option<ServicesReport>,
+    /// Declared resources.
+    pub resources: Vec<ResourceReport>,
+    /// Groups with a range as their count.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub autoscaling: Vec<AutoscaleReport>,
+    /// Load balancers with their targets.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub load_balancers: BTreeMap<Address, LoadBalancer>,
+    /// Resources that use a member's IP address and do not belong to the cluster.
+    pub unmanaged: Vec<String>,
+    /// Warnings that require no action.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
+    /// Controllers that reported their state.
+    #[serde(rename = "replicas")]
+    pub controllers: Vec<ControllerReport>,
+    /// When the state was collected, in milliseconds since 1970.
+    pub observed_wall_ms: u64,
+}
+
+#[allow(clippy::ref_option, reason = "serde passes a reference")]
+fn has_no_services(services: &Option<ServicesReport>) -> bool {
+    services.as_ref().is_none_or(|services| services.count == 0)
+}
+
+/// One member or slot.
+#[derive(Debug, Clone, Serialize)]
+pub struct MemberReport {
+    /// Its address.
+    pub address: Address,
+    /// Its group.
+    pub group: String,
+    /// The role of its group.
+    #[serde(serialize_with = "role_name")]
+    pub role: Role,
+    /// Its state.
+    pub state: MemberState,
+    /// True if its machine was created from an earlier revision.
+    pub outdated: bool,
+    /// The IP address of its machine. Without a machine, that of the file.
+    pub ip: Option<String>,
+    /// Its machines. More than one is an error that Kit resolves.
+    pub machines: Vec<MachineReport>,
+    /// Its volume.
+    pub volume: Option<VolumeReport>,
+    /// Its second volume.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub data_volume: Option<VolumeReport>,
+    /// Its nodes in the Swarm. More than one is an error that Kit resolves.
+    pub nodes: Vec<NodeReport>,
+    /// The difference to the revision: `machine i-1 is stopped`.
+    pub drift: Option<String>,
+    /// The open operation.
+    pub operation: Option<OperationKind>,
+    /// Why it is pending, or what a person has to do.
+    pub conditions: Vec<ConditionReport>,
+    /// Failed replacements in a row.
+    pub failures: u32,
+}
+
+fn role_name<S: Serializer>(role: &Role, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(match role {
+        Role::Manager => "manager",
+        Role::Worker => "worker",
+        Role::Plain => "plain",
+        Role::Stateful => "stateful",
+    })
+}
+
+/// A machine.
+#[derive(Debug, Clone, Serialize)]
+pub struct MachineReport {
+    /// The provider's ID.
+    pub id: String,
+    /// Its state.
+    pub state: MachineState,
+    /// Its instance type, if the provider has types.
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub type_name: Option<String>,
+    /// Its public address, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub public_ip: Option<IpAddr>,
+    /// Its creation time in milliseconds since 1970.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub created_wall_ms: Option<u64>,
+}
+
+/// A volume.
+#[derive(Debug, Clone, Serialize)]
+pub struct VolumeReport {
+    /// The provider's ID.
+    pub id: String,
+    /// Its size: `20GiB`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub size: Option<String>,
+    /// ID of the machine that it is attached to, if any.
+    pub held_by: Option<String>,
+    /// True if it has the state of an initialized Swarm.
+    pub formed: bool,
+}
+
+/// A node of the Swarm.
+#[derive(Debug, Clone, Serialize)]
+pub struct NodeReport {
+    /// The Swarm's ID.
+    pub id: String,
+    /// Its role in the Swarm. It is a manager from its promotion until it has lost its vote.
+    pub role: NodeRole,
+    /// The address from which it connects to the managers. None for the leader.
+    pub ip: Option<IpAddr>,
+    /// True if it answers, as the Swarm reports.
+    pub state: NodeState,
+    /// True if it accepts tasks.
+    pub availability: Availability,
+    /// Connection to the leader, for managers.
+    pub reachability: Option<Reachability>,
+    /// True for the leader.
+    pub leader: bool,
+}
+
+/// A declared resource.
+#[derive(Debug, Clone, Serialize)]
+pub struct ResourceReport {
+    /// Its address.
+    pub address: Address,
+    /// The provider's ID, if it exists.
+    pub id: Option<String>,
+    /// True if it can be used.
+    pub ready: bool,
+}
+
+/// A controller.
+#[derive(Debug, Clone, Serialize)]
+pub struct ControllerReport {
+    /// Its member.
+    pub member: Address,
+    /// Its process ID.
+    pub process: u32,
+    /// True if this process still runs on this machine.
+    pub runs: bool,
+    /// Its role.
+    pub role: ControllerRole,
+    /// Time of its last report, in milliseconds since 1970.
+    pub wall_ms: u64,
+}
+
+impl Operator {
+    /// Returns the state of the cluster. `spec` has the managers if nothing is committed yet.
+    ///
+    /// # Errors
+    /// If the provider does not answer.
+    pub async fn report(&self, spec: Option<&Spec>) -> Result<Report, OperatorError> {
+        let view = self.view(spec).await?;
+        Ok(self.report_of(&view, spec))
+    }
+
+    fn report_of(&self, view: &ClusterView, spec: Option<&Spec>) -> Report {
+        let last_seen = view.cached.as_ref().map(|(cluster_state, _)| cluster_state);
+        let cluster_state = view.cluster_state.as_ref().or(last_seen).map(|cluster_state| &cluster_state.value);
+        let cached = view.cached.as_ref().map(|(_, spec)| &**spec);
+        let spec = view.committed().map(AsRef::as_ref).or(cached).or(spec);
+        // A cluster whose manager answers exists.
+        let destroyed = view.via.is_err()
+            && view.inventory.as_ref().is_ok_and(|seen| kept_volumes(seen, spec, cluster_state).is_some());
+        let outlook = outlook_of(view, spec.filter(|_| !destroyed));
+        let mut conditions = Conditions::new();
+        // The node of a terminated machine has no proven slot while the Swarm still reports it as ready.
+        let is_former = |node: &kit_model::Node| {
+            let claimed = node.claim.as_ref().map(|claim| &claim.address).filter(|address| address.slot().is_some());
+            claimed.zip(cluster_state).is_some_and(|(address, state)| state.intent(address).is_some())
+        };
+        let nodes = || view.swarm.iter().flat_map(|swarm| &swarm.nodes);
+        let unmanaged_nodes = || nodes().filter(|node| node.address.is_none() && !is_former(node));
+        for blocked in &outlook.conditions {
+            conditions.entry(blocked.address.clone()).or_default().push(ConditionReport::from(blocked));
+        }
+        // The cluster state has a stop, also if the plan of the leader is not known here.
+        conditions.values_mut().for_each(|all| all.retain(|condition| condition.code != SERVICE_HARMED));
+        if let Some(harm) = cluster_state.and_then(|cluster_state| cluster_state.guard.stopped.clone()) {
+            let blocked = BlockedCondition { address: None, reason: Condition::ServiceHarmed(harm) };
+            conditions.entry(None).or_default().push(ConditionReport::from(&blocked));
+        }
+        for node in unmanaged_nodes() {
+            let reason = Condition::UnmanagedNode { node: node.id.clone(), ip: node.ip };
+            conditions
+                .entry(None)
+                .or_default()
+                .push(ConditionReport::from(&BlockedCondition { address: None, reason }));
+        }
+        if let (Some(spec), Ok(inventory)) = (spec, &view.inventory) {
+            add_ip_conflicts(&mut conditions, spec, inventory);
+        }
+        if let Ok(inventory) = &view.inventory {
+            add_host_problems(&mut conditions, inventory, view.leader.is_some());
+        }
+        let found = spec
+            .zip(view.inventory.as_ref().ok())
+            .map(|(spec, inventory)| drift(spec, inventory, view.swarm.as_ref().ok(), cluster_state));
+        let is_known = view.cluster_state.is_some() && view.swarm.is_ok();
+        let converged = is_known && found.as_ref().is_some_and(Vec::is_empty);
+        let differences: Option<BTreeMap<Address, Drift>> =
+            found.map(|found| found.into_iter().filter_map(|one| Some((one.address.clone()?, one))).collect());
+        let input = ReportInput::of(view, cluster_state, &conditions, differences.as_ref());
+        let mut members: Vec<MemberReport> = Vec::new();
+        for group in spec.iter().flat_map(|spec| spec.groups.values()) {
+            members.extend(group.addresses().map(|address| {
+                let ip = spec.and_then(|spec| spec.members.get(&address)?.ip);
+                input.member(address, ip, Some(group.role))
+            }));
+        }
+        let is_wanted = |address: &Address| spec.is_some_and(|spec| spec.content_of(address).is_some());
+        let surplus: Vec<Address> = input.addresses().filter(|address| !is_wanted(address)).cloned().collect();
+        members.extend(surplus.into_iter().map(|address| input.member(address, None, None)));
+        let mut report = Report {
+            cluster: self.connection.cluster().to_owned(),
+            health: Health::Unknown,
+            converged,
+            uid: view.cluster_claim.as_ref().map(|cluster_claim| cluster_claim.uid.to_string()),
+            formed: view.inventory.as_ref().is_ok_and(kit_planner::is_formed),
+            listed: view.inventory.as_ref().is_ok_and(|inventory| inventory.complete),
+            leader: view.leader.clone(),
+            quorum: view.swarm.as_ref().ok().and_then(|swarm| Quorum::of(swarm, view.inventory.as_ref().ok())),
+            via: view.via.clone().ok(),
+            swarm_visible: self.connection.route() != Route::ProviderOnly,
+            unreachable: view.via.as_ref().err().map(|error| error.message.clone()),
+            unreachable_causes: view.via.as_ref().err().map(|error| error.causes.clone()).unwrap_or_default(),
+            controller_down: controller_down(view),
+            controllers_elsewhere: view.remote_controllers,
+            leader_moves: view.via.is_err()
+                && self.state_changed_within(LEADER_MOVES_WITHIN)
+                && spec.zip(view.inventory.as_ref().ok()).is_some_and(|(spec, inventory)| is_rolling(spec, inventory)),
+            conditions_on: conditions_on(view, &members),
+            needs_recovery: outlook.needs_recovery(),
+            next: outlook.next,
+            revision: cluster_state.map(|cluster_state| cluster_state.revision.clone()),
+            commit: cluster_state.and_then(|cluster_state| cluster_state.commits.get(&cluster_state.revision)).cloned(),
+            epoch: cluster_state.map(|cluster_state| cluster_state.epoch.0),
+            holder: cluster_state
+                .and_then(|cluster_state| cluster_state.holder.as_ref())
+                .map(|holder| holder.member.clone()),
+            lease: cluster_state.map(|cluster_state| cluster_state.lease),
+            paused: cluster_state.and_then(|cluster_state| cluster_state.paused.clone()),
+            destroying: cluster_state.is_some_and(|cluster_state| cluster_state.destroying),
+            destroyed,
+            volumes: view
+                .inventory
+                .iter()
+                .flat_map(Inventory::all_volumes)
+                .map(|volume| volume.id.to_string())
+                .collect(),
+            conditions: conditions_of_no_member(conditions, &members, converged),
+            members,
+            unmanaged_nodes: unmanaged_nodes().map(node_report).collect(),
+            services: view.swarm.as_ref().ok().and_then(ServicesReport::from_swarm),
+            resources: resources_of(view, spec),
+            autoscaling: view.autoscaling(),
+            load_balancers: view.inventory.as_ref().map(|seen| seen.load_balancers.clone()).unwrap_or_default(),
+            unmanaged: view
+                .inventory
+                .iter()
+                .flat_map(|inventory| &inventory.unmanaged)
+                .map(|other| format!("{} uses {}", other.what, other.ip))
+                .collect(),
+            warnings: spec.map(|spec| view.warnings(spec)).unwrap_or_default(),
+            controllers: controllers_of(view),
+            observed_wall_ms: view.at.wall_ms,
+        };
+        for member in &mut report.members {
+            let messages = member.conditions.iter_mut().map(|condition| &mut condition.message);
+            messages.chain(&mut member.drift).for_each(|message| *message = self.translate(message));
+        }
+        report.conditions.iter_mut().for_each(|condition| condition.message = self.translate(&condition.message));
+        report.health = report.health_of();
+        report
+    }
+}
+
+type Conditions = BTreeMap<Option<Address>, Vec<ConditionReport>>;
+
+/// Returns what the planner says about the controllers that run. With a known leader, only its controller counts.
+fn outlook_of(view: &ClusterView, spec: Option<&Spec>) -> Outlook {
+    let is_asked = |shown: &&PublishedStatus| view.leader.as_ref().is_none_or(|leader| *leader == shown.controller);
+    let reports = view.controllers.values().filter(is_asked).filter(|shown| is_up(view, shown)).map(|shown| {
+        // Earlier versions do not report the time of their plan.
+        let planned_ms = shown.status.planned_wall_ms.unwrap_or(shown.wall_ms);
+        (&shown.status, view.at.wall_ms.saturating_sub(planned_ms))
+    });
+    outlook(view.via.is_ok(), &Vec::from_iter(reports), spec.zip(view.inventory.as_ref().ok()))
+}
+
+/// Adds a condition for each member whose IP address is in use by something else. The provider's list shows that without a controller.
+fn add_ip_conflicts(conditions: &mut Conditions, spec: &Spec, inventory: &Inventory) {
+    for other in &inventory.unmanaged {
+        let members = spec.members.iter().filter(|(_, member)| member.ip == Some(other.ip));
+        for address in members.map(|(address, _)| Some(address.clone())) {
+            let reason = Condition::IpHeldByUnmanaged { what: other.what.clone() };
+            let blocked = BlockedCondition { address: address.clone(), reason };
+            conditions.entry(address).or_insert_with(|| vec![ConditionReport::from(&blocked)]);
+        }
+    }
+}
+
+/// Adds failed boots of hosts, and hosts that do not answer this machine, unless a controller reports them.
+fn add_host_problems(conditions: &mut Conditions, inventory: &Inventory, has_leader: bool) {
+    for machine in &inventory.machines {
+        let address = Some(machine.ownership.address.clone());
+        let reason = match inventory.problems.get(&machine.id) {
+            Some(HostProblem::BootFailed(why)) => Condition::BootFailed { why: why.clone() },
+            Some(HostProblem::Unreachable { why, .. }) => {
+                let because = if has_leader {
+                    "the Swarm leader reports no restart"
+                } else {
+                    "Kit restarts no host without a Swarm leader"
+                };
+                Condition::HostUnreachable { why: why.clone(), because: because.to_owned() }
+            }
+            None if inventory.busy.get(&machine.id) == Some(&kit_model::HostWork::Setup) => {
+                Condition::HostBusy { work: kit_model::HostWork::Setup }
+            }
+            _ => continue,
+        };
+        // The controller decides if a person is needed.
+        let report = ConditionReport::from(&BlockedCondition { address: address.clone(), reason });
+        let reported = conditions.entry(address).or_default();
+        let is_about_host = |condition: &ConditionReport| {
+            HOST_DOES_NOT_ANSWER.contains(&condition.code) || condition.code == report.code
+        };
+        if !reported.iter().any(is_about_host) {
+            reported.insert(0, ConditionReport { action_required: false, ..report });
+        }
+    }
+}
+
+/// Codes of the conditions of a host that does not answer.
+const HOST_DOES_NOT_ANSWER: [&str; 2] = ["KIT7063", "KIT7064"];
+
+/// Conditions that belong to no member. In a converged cluster those of groups and resources are outdated, except the error of a hook.
+fn conditions_of_no_member(conditions: Conditions, members: &[MemberReport], converged: bool) -> Vec<ConditionReport> {
+    let of_members: BTreeSet<&Address> = members.iter().map(|member| &member.address).collect();
+    let hook_failed = Condition::HookFailed { why: String::new() }.code();
+    let is_current = |condition: &ConditionReport| match &condition.address {
+        None => true,
+        Some(address) => condition.code == hook_failed || (!converged && !of_members.contains(address)),
+    };
+    conditions.into_values().flatten().filter(is_current).collect()
+}
+
+fn resources_of(view: &ClusterView, spec: Option<&Spec>) -> Vec<ResourceReport> {
+    let live = view.inventory.as_ref().map(|inventory| inventory.resources.as_slice()).unwrap_or_default();
+    spec.iter()
+        .flat_map(|spec| &spec.resources)
+        .map(|resource| {
+            let found = live.iter().find(|found| found.address == resource.address);
+            ResourceReport {
+                address: resource.address.clone(),
+                id: found.map(|found| found.id.to_string()),
+                ready: found.is_some_and(|found| found.ready),
+            }
+        })
+        .collect()
+}
+
+fn controllers_of(view: &ClusterView) -> Vec<ControllerReport> {
+    view.controllers
+        .values()
+        .map(|shown| ControllerReport {
+            member: shown.controller.clone(),
+            process: shown.process,
+            runs: if view.seen_elsewhere.contains(&shown.controller) { is_up(view, shown) } else { runs(shown) },
+            role: shown.status.role,
+            wall_ms: shown.wall_ms,
+        })
+        .collect()
+}
+
+/// Time in which another manager becomes the Swarm leader, with some reserve. The controller writes the cluster state right before.
+const LEADER_MOVES_WITHIN: Duration = Duration::from_secs(60);
+
+/// True if an update replaces managers, and the machines of all of them run. After a failure, one does not.
+fn is_rolling(spec: &Spec, inventory: &Inventory) -> bool {
+    let managers = spec.manager_group().map(|group| group.members.as_slice()).unwrap_or_default();
+    let machine = |address| inventory.machines_of(address).find(|machine| machine.state == MachineState::Running);
+    let machines: Option<Vec<_>> = managers.iter().map(machine).collect();
+    machines.is_some_and(|machines| {
+        machines.iter().any(|machine| spec.content_of(&machine.ownership.address) != Some(&machine.ownership.content))
+    })
+}
+
+/// Age at which a controller's last report counts as stale: several times the interval between reports.
+const STALE_MS: u64 = 6 * STATUS_AT_LEAST_EVERY_MS;
+
+/// Why no controller changes and repairs the cluster, as far as the reports on this machine show. The text follows "Controller".
+fn controller_down(view: &ClusterView) -> Option<String> {
+    let now_ms = view.at.wall_ms;
+    if !view.inventory.as_ref().is_ok_and(kit_planner::is_formed) {
+        return None;
+    }
+    if view.remote_controllers && view.leader.as_ref().is_none_or(|leader| !view.controllers.contains_key(leader)) {
+        return None;
+    }
+    let Some(last) = view.controllers.values().map(|controller| controller.wall_ms).max() else {
+        return Some("never started".to_owned());
+    };
+    if !view.controllers.values().any(|controller| is_up(view, controller)) {
+        let age = kit_model::short_duration(now_ms.saturating_sub(last));
+        let has_process =
+            |controller: &PublishedStatus| view.seen_elsewhere.contains(&controller.controller) || runs(controller);
+        return Some(match view.controllers.values().any(has_process) {
+            true => format!("not responding since {age}"),
+            false => format!("not running since {age}"),
+        });
+    }
+    let leader = view.leader.as_ref()?;
+    let leads_up = view.controllers.get(leader).is_some_and(|controller| is_up(view, controller));
+    (!leads_up).then(|| format!("not running on {leader}, the Swarm leader"))
+}
+
+/// The leader, if only its machine has the conditions of pending members.
+fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address> {
+    let is_hidden = |leader: &&Address| view.remote_controllers && !view.controllers.contains_key(*leader);
+    let leader = view.leader.as_ref().filter(is_hidden)?;
+    members.iter().any(|member| member.state != MemberState::Ready).then(|| leader.clone())
+}
+
+/// True if a controller reported its state recently. On this machine its process must run, too.
+fn is_up(view: &ClusterView, shown: &PublishedStatus) -> bool {
+    (view.seen_elsewhere.contains(&shown.controller) || runs(shown)) && is_recent(shown, view.at.wall_ms)
+}
+
+fn is_recent(shown: &PublishedStatus, now_ms: u64) -> bool {
+    now_ms.saturating_sub(shown.wall_ms) < STALE_MS
+}
+
+/// State of a controller that runs in this process.
+#[derive(Debug, Clone, Serialize)]
+pub struct ControllerStatus {
+    /// The manager that it runs for.
+    pub member: Address,
+    /// True if it reported its state in time.
+    pub running: bool,
+    /// Why it counts as not running.
+    pub error: Option<String>,
+    /// Its role, from its last report.
+    pub role: Option<ControllerRole>,
+    /// True if its manager is the Swarm leader, from its last report.
+    pub leads: bool,
+    /// Age of its last report in milliseconds.
+    pub age_ms: Option<u64>,
+}
+
+impl Operator {
+    /// Returns the state of the controller of `member`, or none if another process runs it.
+    #[must_use]
+    pub fn controller_status(&self, member: &Address) -> Option<ControllerStatus> {
+        let now_ms = self.connection.clock_now().wall_ms;
+        let failed = |error: String| ControllerStatus {
+            member: member.clone(),
+            running: false,
+            error: Some(error),
+            role: None,
+            leads: false,
+            age_ms: None,
+        };
+        let shown = match status_in(&self.connection.member_directory(member)) {
+            Ok(Some(shown)) => shown,
+            Ok(None) => return Some(failed(format!("the controller of {member} is starting"))),
+            Err(error) => return Some(failed(format!("cannot read the state of the controller of {member}: {error}"))),
+        };
+        if shown.process != std::process::id() {
+            return (!runs(&shown)).then(|| failed(format!("the controller of {member} is starting")));
+        }
+        let age_ms = now_ms.saturating_sub(shown.wall_ms);
+        let running = runs(&shown) && is_recent(&shown, now_ms);
+        Some(ControllerStatus {
+            member: member.clone(),
+            running,
+            error: (!running).then(|| {
+                format!("the controller of {member} has not responded since {}", kit_model::short_duration(age_ms))
+            }),
+            role: Some(shown.status.role),
+            leads: running && matches!(shown.status.role, ControllerRole::LeaseHolder | ControllerRole::Waiting),
+            age_ms: Some(age_ms),
+        })
+    }
+}
+
+/// True if the controller's process runs on this machine.
+fn runs(shown: &PublishedStatus) -> bool {
+    std::path::Path::new("/proc").join(shown.process.to_string()).exists()
+}
+
+/// Machines, volumes and nodes by address, and what else a member's report is made from.
+struct ReportInput<'a> {
+    machines: BTreeMap<&'a Address, Vec<MachineReport>>,
+    /// Addresses whose terminated machine is still listed.
+    terminated: BTreeSet<&'a Address>,
+    ips: BTreeMap<&'a Address, IpAddr>,
+    volumes: BTreeMap<&'a Address, VolumeReport>,
+    nodes: BTreeMap<&'a Address, Vec<NodeReport>>,
+    cluster_state: Option<&'a ClusterState>,
+    conditions: &'a Conditions,
+    /// None if the machines are unknown.
+    differences: Option<&'a BTreeMap<Address, Drift>>,
+}
+
+impl<'a> ReportInput<'a> {
+    fn of(
+        view: &'a ClusterView,
+        cluster_state: Option<&'a ClusterState>,
+        conditions: &'a Conditions,
+        differences: Option<&'a BTreeMap<Address, Drift>>,
+    ) -> Self {
+        let mut input = Self {
+            machines: BTreeMap::new(),
+            terminated: BTreeSet::new(),
+            ips: BTreeMap::new(),
+            volumes: BTreeMap::new(),
+            nodes: BTreeMap::new(),
+            cluster_state,
+            conditions,
+            differences,
+        };
+        if let Ok(inventory) = &view.inventory {
+            let details = |id: &str| inventory.details.get(id).cloned().unwrap_or_default();
+            // Of two machines of a slot, the row describes the last one.
+            let mut machines: Vec<_> = inventory.machines.iter().collect();
+            machines.sort_by_key(|machine| machine.ownership.generation);
+            for machine in machines {
+                let address = &machine.ownership.address;
+                if machine.state.is_terminal() {
+                    input.terminated.insert(address);
+                    continue;
+                }
+                let details = details(machine.id.as_str());
+                let report = MachineReport {
+                    id: machine.id.to_string(),
+                    state: machine.state,
+                    type_name: details.type_name,
+                    public_ip: details.public_ip,
+                    created_wall_ms: details.created_wall_ms,
+                };
+                input.machines.entry(address).or_default().push(report);
+                if let Some(ip) = machine.ip {
+                    input.ips.insert(address, ip);
+                }
+            }
+            for volume in &inventory.volumes {
+                let held_by = match &volume.state {
+                    VolumeState::Held(hold) => Some(hold.machine.to_string()),
+                    VolumeState::Creating | VolumeState::Available | VolumeState::Unknown => None,
+                };
+                let size = details(volume.id.as_str()).size;
+                let report = VolumeReport { id: volume.id.to_string(), size, held_by, formed: volume.formed };
+                input.volumes.insert(&volume.ownership.address, report);
+            }
+        }
+        for node in view.swarm.iter().flat_map(|swarm| &swarm.nodes) {
+            if let Some(address) = &node.address {
+                input.nodes.entry(address).or_default().push(node_report(node));
+            }
+        }
+        input
+    }
+
+    fn addresses(&self) -> impl Iterator<Item = &'a Address> {
+        let all: BTreeSet<&'a Address> = self.machines.keys().chain(self.nodes.keys()).copied().collect();
+        all.into_iter()
+    }
+
+    /// `ip` is the address in the file. `role` is none for a member that the revision no longer contains.
+    fn member(&self, address: Address, ip: Option<IpAddr>, role: Option<Role>) -> MemberReport {
+        let operation =
+            self.cluster_state.and_then(|cluster_state| cluster_state.intent(&address)).map(|intent| intent.kind);
+        let drift = self.differences.and_then(|differences| differences.get(&address));
+        let state = match drift.map(|drift| drift.kind) {
+            // Before the first commit, the members are not known.
+            _ if role.is_none() && self.cluster_state.is_none() => MemberState::Pending,
+            _ if role.is_none() => MemberState::Removing,
+            _ if self.differences.is_none() => MemberState::Unknown,
+            None | Some(DriftKind::Outdated | DriftKind::Stabilizing) => MemberState::Ready,
+            Some(DriftKind::Unknown) => MemberState::Unknown,
+            Some(DriftKind::NotReady) => match operation {
+                Some(OperationKind::Update) => MemberState::Replacing,
+                Some(OperationKind::Remove) => MemberState::Removing,
+                Some(OperationKind::Create) => MemberState::Pending,
+                Some(OperationKind::Repair) => MemberState::NotReady,
+                None if self.has_existed(&address) => MemberState::NotReady,
+                None => MemberState::Pending,
+            },
+        };
+        // A member that is ready without an operation only waits for its turn. Of an unknown one nothing is known now.
+        let says_more = state != MemberState::Unknown && (state != MemberState::Ready || operation.is_some());
+        let waits_for_service = |condition: &ConditionReport| {
+            drift.is_some() && condition.code == Condition::TasksUnknown { why: None }.code()
+        };
+        let is_current = |condition: &&ConditionReport| {
+            says_more
+                || waits_for_service(condition)
+                || condition.action_required && (state != MemberState::Ready || drift.is_some())
+        };
+        let conditions = self.conditions.get(&Some(address.clone())).into_iter().flatten().filter(is_current).cloned();
+        let mut conditions: Vec<ConditionReport> = conditions.collect();
+        for reason in self.deviations(&address, ip, role) {
+            if !conditions.iter().any(|condition| condition.code == reason.code()) {
+                conditions.push(ConditionReport::from(&BlockedCondition { address: Some(address.clone()), reason }));
+            }
+        }
+        MemberReport {
+            group: address.group().to_owned(),
+            role: role.unwrap_or(Role::Plain),
+            state,
+            outdated: drift.is_some_and(|drift| drift.kind == DriftKind::Outdated),
+            ip: self.ips.get(&address).copied().or(ip).map(|ip| ip.to_string()),
+            machines: self.machines.get(&address).cloned().unwrap_or_default(),
+            volume: self.volumes.get(&address).cloned(),
+            data_volume: self.volumes.get(&address.data_volume()).cloned(),
+            nodes: self.nodes.get(&address).cloned().unwrap_or_default(),
+            drift: drift.map(|drift| drift.why.clone()),
+            operation,
+            conditions,
+            failures: self
+                .cluster_state
+                .and_then(|cluster_state| cluster_state.failures.get(&address))
+                .map_or(0, |failures| failures.count),
+            address,
+        }
+    }
+
+    /// Returns where a member differs from the file in ways that Kit does not correct: a promoted worker, and a wrong IP address.
+    fn deviations(&self, address: &Address, ip: Option<IpAddr>, role: Option<Role>) -> Vec<Condition> {
+        let nodes = self.nodes.get(address).into_iter().flatten();
+        let promoted = nodes.filter(|node| role == Some(Role::Worker) && node.role == NodeRole::Manager);
+        let promoted = promoted.map(|node| Condition::PromotedByHand { node: NodeId::from(node.id.as_str()) });
+        let wrong_ip = self.ips.get(address).copied().zip(ip).filter(|(actual, wanted)| actual != wanted);
+        promoted.chain(wrong_ip.map(|(actual, wanted)| Condition::WrongIp { actual, wanted })).collect()
+    }
+
+    /// True if the member was ready before, as far as its remains show.
+    fn has_existed(&self, address: &Address) -> bool {
+        let is_down = |machine: &MachineReport| !matches!(machine.state, MachineState::Pending | MachineState::Running);
+        self.terminated.contains(address)
+            || self.nodes.contains_key(address)
+            || self.volumes.get(address).is_some_and(|volume| volume.formed)
+            || self.machines.get(address).into_iter().flatten().any(is_down)
+    }
+}
+
+fn node_report(node: &Node) -> NodeReport {
+    NodeReport {
+        id: node.id.to_string(),
+        role: if node.manager.is_some() { NodeRole::Manager } else { node.role },
+        ip: node.ip,
+        state: node.state,
+        availability: node.availability,
+        reachability: node.manager.map(|status| status.reachability),
+        leader: node.manager.is_some_and(|status| status.leader),
+    }
+}

@@ -1,0 +1,59 @@
+//! Delivery of the secrets that setup scripts read.
+
+use kit_graph::Secrets;
+use kit_model::Spec;
+use kit_system::{OperatorError, codes};
+
+use crate::{Operator, is_simulated};
+
+impl Operator {
+    /// Sets the secrets for the first manager, by fingerprint.
+    ///
+    /// # Errors
+    /// If one is missing that a machine of `spec` reads.
+    pub fn set_first_secrets(&self, spec: &Spec, secrets: Secrets) -> Result<(), OperatorError> {
+        let is_missing = |(_, fingerprint): &(&str, Option<&String>)| {
+            fingerprint.is_none_or(|fingerprint| secrets.get(fingerprint).is_none())
+        };
+        if let Some((name, _)) = needed(spec).into_iter().find(is_missing) {
+            return Err(missing_secret(name));
+        }
+        if let Some(bootstrap) = self.connection.bootstrap() {
+            bootstrap.set_secrets(secrets);
+        }
+        Ok(())
+    }
+
+    /// Stores `secrets` in the cluster's Swarm, by fingerprint, before the revision that uses them is committed.
+    ///
+    /// # Errors
+    /// If the Swarm does not answer, or one is missing that a machine of `spec` reads.
+    pub async fn store_secrets(&self, spec: &Spec, secrets: &Secrets) -> Result<(), OperatorError> {
+        let needed = needed(spec);
+        if needed.is_empty() {
+            return Ok(());
+        }
+        let known: Vec<String> = needed.iter().filter_map(|(_, fingerprint)| fingerprint.cloned()).collect();
+        let missing = self.connection.store_secrets(secrets, &known).await?;
+        let is_missing = |(_, fingerprint): &&(&str, Option<&String>)| {
+            fingerprint.is_none_or(|fingerprint| missing.contains(fingerprint))
+        };
+        match needed.iter().find(is_missing) {
+            Some((name, _)) => Err(missing_secret(name)),
+            None => Ok(()),
+        }
+    }
+}
+
+/// Returns the names and fingerprints of the secrets that machines of `spec` read. Simulated machines run no script.
+fn needed(spec: &Spec) -> Vec<(&str, Option<&String>)> {
+    if is_simulated(&spec.provider.kind) {
+        return Vec::new();
+    }
+    spec.secrets().into_iter().map(|name| (name, spec.fingerprints.get(name))).collect()
+}
+
+fn missing_secret(name: &str) -> OperatorError {
+    let why = format!("a setup script reads the secret {name}, which the cluster does not have");
+    OperatorError::new(codes::CANNOT_APPLY, why).with_help(format!("add `--secret {name}=@FILE` to the command"))
+}

@@ -1,0 +1,74 @@
+//! The provider's definition, and the creation of a cluster.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kit_graph::{Cluster, Instance, Secrets};
+use kit_model::{MachineRequest, Provider, StepLog};
+use kit_provider::{Bootstrap, OperatorProvider, ProviderDefinition, Revision, invalid_settings};
+use kit_system::machine::{JOIN_PORT, PROGRAM_PATH};
+use kit_system::own_program::own_sha256;
+use kit_system::{OperatorError, codes};
+
+use crate::instance::rebalance_recommendation;
+use crate::metadata::AwsSource;
+use crate::provider::{AwsProvider, PROVIDER};
+use crate::userdata::Program;
+
+/// The provider of `std/aws`.
+pub const DEFINITION: ProviderDefinition = ProviderDefinition {
+    name: "aws",
+    for_manager,
+    for_operator,
+    hosts: None,
+    data_source: Some(|| Arc::new(AwsSource)),
+    rebalance_recommendation: Some(|interval| Box::pin(rebalance_recommendation(interval))),
+};
+
+/// Returns the running `kitc` with the URL that its release is served from. None for a build that is no release.
+#[must_use]
+pub fn release() -> Option<Program> {
+    Program::new(option_env!("KIT_RELEASE_URL")?, own_sha256().ok()?).ok()
+}
+
+fn open(cluster: &str, provider: &Instance) -> Result<AwsProvider, OperatorError> {
+    Ok(AwsProvider::of(cluster, provider).map_err(|why| invalid_settings(PROVIDER, why))?.with_release(release()))
+}
+
+fn for_manager(cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
+    let provider = open(&cluster.name, &cluster.provider)?;
+    Ok(Arc::new(match own_sha256() {
+        Ok(sha256) => provider.with_kitc(JOIN_PORT, format!("{PROGRAM_PATH}{sha256}")),
+        // New machines then download the release.
+        Err(_) => provider,
+    }))
+}
+
+fn for_operator(cluster: &str, settings: &serde_json::Value) -> Result<OperatorProvider, OperatorError> {
+    let provider = Arc::new(open(cluster, &ProviderDefinition::instance(settings)?)?);
+    Ok(OperatorProvider { provider: Arc::clone(&provider) as _, bootstrap: provider, machines: None })
+}
+
+#[async_trait]
+impl Bootstrap for AwsProvider {
+    fn set_secrets(&self, secrets: Secrets) {
+        self.set_first_secrets(secrets);
+    }
+
+    fn check_size(&self, seed: &MachineRequest, revision: &[u8]) -> Result<(), String> {
+        self.check_user_data_size(seed, revision)
+    }
+
+    async fn prepare(&self, revision: &Revision, _step: StepLog<'_>) -> Result<(), OperatorError> {
+        self.set_first_revision(revision.spec.revision.clone(), Arc::clone(&revision.bytes));
+        self.set_first_spec(&revision.spec);
+        Ok(())
+    }
+
+    /// The controller of the first manager creates the other machines, and needs its role for that.
+    async fn finish_claim(&self, revision: &Revision) -> Result<(), OperatorError> {
+        self.ensure_manager_role(&revision.spec).await.map_err(|error| {
+            OperatorError::new(codes::PROVIDER_SILENT, format!("cannot set up the managers' IAM role: {error}"))
+        })
+    }
+}

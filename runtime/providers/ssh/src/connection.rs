@@ -1,0 +1,290 @@
+//! Connections to `kitc host`, through the `ssh` program.
+
+use std::net::IpAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use kit_agent::HOST_RECORD;
+use kit_model::CallError;
+use kit_system::machine::BOOT_DOCUMENT;
+use kit_system::own_program::KITC;
+use kit_system::process::{MAX_FILE_BYTES, MAX_STDERR_BYTES, all_of, last_error_line};
+use kit_system::ssh::{AS_ROOT, InvalidLogin, SshLogin};
+use parking_lot::Mutex;
+use serde::de::DeserializeOwned;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{Child, ChildStdin, ChildStdout};
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+
+use super::host_list::HostEntry;
+use super::protocol::{NOT_ENROLLED, PREFIX, READY, Report, Request};
+
+/// File with a manager's private key, in the directory of the boot document. It never leaves its host.
+pub(super) const MANAGER_KEY: &str = "id_ed25519";
+
+/// File with the keys of all hosts, in the same directory.
+pub(super) const KNOWN_HOSTS: &str = "known_hosts";
+
+/// Timeout for connecting to a host, in seconds.
+const CONNECT_S: u32 = 5;
+
+/// Timeout for a login. It is longer than that of the connection, because `sudo` may wait for DNS.
+const LOGIN_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Timeout for a request that only reads.
+const READ_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Timeout for such a request with its logins. A listing of all hosts has 30 s.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Timeout for any other request. It may wait for another change, and then stop Docker.
+const CHANGE_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Time for which a host counts as unreachable without a new attempt, so that it does not delay each listing.
+const FAILURE_LASTS: Duration = Duration::from_secs(20);
+
+/// Maximum size of a report, in bytes. Workers are not trusted with more.
+const MAX_REPORT_BYTES: u64 = 64 << 10;
+
+/// Event loop of open connections. A command may use several event loops, one after another.
+static CONNECTIONS: LazyLock<Result<Runtime, String>> = LazyLock::new(|| {
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build();
+    runtime.map_err(|error| format!("cannot start an event loop: {error}"))
+});
+
+/// Way to start `kitc host` on a host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Route {
+    /// The host is this machine.
+    Local,
+    /// The operator's own login.
+    Operator(SshLogin),
+    /// The key of this manager, with these options of ssh.
+    Manager(SshLogin, Vec<String>),
+}
+
+impl Route {
+    /// Returns the route from the manager at `own` to the host at `ip`. `document` is the path of the manager's boot document.
+    pub(super) fn from_manager(
+        document: &Path,
+        own: IpAddr,
+        ip: IpAddr,
+        host: &HostEntry,
+    ) -> Result<Self, InvalidLogin> {
+        if ip == own {
+            return Ok(Self::Local);
+        }
+        let file = |name: &str| document.with_file_name(name).display().to_string();
+        let options = [
+            // Only the keys that an operator has read count: nothing of this machine's own configuration or known hosts.
+            "-F/dev/null".to_owned(),
+            "-oGlobalKnownHostsFile=/dev/null".to_owned(),
+            format!("-oUserKnownHostsFile={}", file(KNOWN_HOSTS)),
+            format!("-oHostKeyAlias={ip}"),
+            format!("-oIdentityFile={}", file(MANAGER_KEY)),
+            // The key is valid only from this address.
+            format!("-oBindAddress={own}"),
+        ];
+        let fixed = ["IdentitiesOnly=yes", "IdentityAgent=none", "StrictHostKeyChecking=yes", "UpdateHostKeys=no"];
+        let login = SshLogin::direct(&ip.to_string(), Some(&host.user), Some(host.port))?;
+        Ok(Self::Manager(login, options.into_iter().chain(fixed.map(|option| format!("-o{option}"))).collect()))
+    }
+
+    /// Returns the command that starts `kitc host`. Unless it `enrolls`, a host without a record says so: it may have no `kitc`.
+    fn command(&self, enrolls: bool) -> Command {
+        let connect = format!("-oConnectTimeout={CONNECT_S}");
+        match self {
+            Self::Local => {
+                let mut command = Command::new(KITC);
+                command.arg("host");
+                command
+            }
+            // The host runs the command of the key.
+            Self::Manager(login, options) => login.batch_command(&[&[connect], &options[..]].concat()),
+            Self::Operator(login) => {
+                let record = Path::new(BOOT_DOCUMENT).with_file_name(HOST_RECORD);
+                let needs = if enrolls { KITC.into() } else { record };
+                let line = format!("test -e {} && exec {KITC} host; echo {PREFIX}{NOT_ENROLLED}", needs.display());
+                let mut command = login.batch_command(&[connect]);
+                command.arg(format!("{AS_ROOT} sh -c '{line}'"));
+                command
+            }
+        }
+    }
+}
+
+/// Open connection to `kitc host`.
+pub(super) struct Session {
+    _process: Child,
+    input: ChildStdin,
+    output: BufReader<ChildStdout>,
+    errors: JoinHandle<std::io::Result<Vec<u8>>>,
+}
+
+impl Session {
+    /// Connects to a host. None if it is not enrolled, unless this connection `enrolls` it.
+    pub(super) async fn open(route: &Route, enrolls: bool) -> Result<Option<Self>, String> {
+        let mut command = tokio::process::Command::from(route.command(enrolls));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+        let program = command.as_std().get_program().display().to_string();
+        let mut process = command.spawn().map_err(|error| format!("cannot run {program}: {error}"))?;
+        let errors = tokio::spawn(all_of(process.stderr.take(), MAX_STDERR_BYTES));
+        let (input, output) = process.stdin.take().zip(process.stdout.take()).ok_or("cannot talk to ssh")?;
+        let mut session = Self { _process: process, input, output: BufReader::new(output), errors };
+        let first = timeout(LOGIN_TIMEOUT, session.line(MAX_REPORT_BYTES)).await;
+        let first = first.map_err(|_| format!("no login within {} s", LOGIN_TIMEOUT.as_secs()))??;
+        Ok((first == READY).then_some(session))
+    }
+
+    /// Sends a request and returns the host's answer. After the outer error, the request may still take effect.
+    pub(super) async fn send_request<T: DeserializeOwned>(
+        &mut self,
+        request: &Request,
+    ) -> Result<Result<T, CallError>, String> {
+        let mut line = zeroize::Zeroizing::new(serde_json::to_vec(request).map_err(|error| error.to_string())?);
+        line.push(b'\n');
+        // After an error, the read returns the reason.
+        let _ = self.input.write_all(&line).await;
+        let is_large = matches!(request, Request::GetList | Request::ReadFile { .. } | Request::CheckLogins);
+        let answer = timeout(CHANGE_TIMEOUT, self.line(if is_large { MAX_FILE_BYTES } else { MAX_REPORT_BYTES }));
+        let answer = answer.await.map_err(|_| no_answer(CHANGE_TIMEOUT))??;
+        serde_json::from_str(&answer).map_err(|error| format!("invalid answer: {error}"))
+    }
+
+    /// Returns the next line of `kitc host`, within `limit` bytes of output.
+    async fn line(&mut self, limit: u64) -> Result<String, String> {
+        let mut output = (&mut self.output).take(limit);
+        loop {
+            let mut line = Vec::new();
+            output.read_until(b'\n', &mut line).await.map_err(|error| error.to_string())?;
+            if output.limit() == 0 {
+                return Err(format!("the answer has more than {limit} bytes"));
+            }
+            if line.is_empty() {
+                let errors = timeout(Duration::from_secs(1), &mut self.errors).await;
+                let errors = errors.ok().and_then(|errors| errors.ok()?.ok()).unwrap_or_default();
+                return Err(last_error_line(&String::from_utf8_lossy(&errors)));
+            }
+            if let Some(text) = String::from_utf8_lossy(&line).strip_prefix(PREFIX) {
+                return Ok(text.trim_end().to_owned());
+            }
+        }
+    }
+}
+
+fn no_answer(within: Duration) -> String {
+    format!("no answer within {} s", within.as_secs())
+}
+
+/// Connection for requests that only read. It stays open, because a login every few seconds would fill the host's log.
+pub(super) struct Connection {
+    pub(super) route: Route,
+    session: tokio::sync::Mutex<Option<Session>>,
+    /// The last error with its time, unless a later request succeeded.
+    failure: Mutex<Option<(Instant, String)>>,
+    background: tokio::sync::Mutex<()>,
+}
+
+impl Connection {
+    pub(super) fn new(route: Route) -> Arc<Self> {
+        Arc::new(Self { route, session: None.into(), failure: None.into(), background: ().into() })
+    }
+
+    /// Returns the host's report. None if it is not enrolled.
+    pub(super) async fn report(self: Arc<Self>) -> Result<Option<Report>, String> {
+        self.read(Request::Report).await
+    }
+
+    /// Returns the answer to a request. None if the host is not enrolled. After a recent failure, returns that at once, and tries again in the
+    /// background.
+    pub(super) async fn read<T>(self: Arc<Self>, request: Request) -> Result<Option<T>, String>
+    where
+        T: DeserializeOwned + Send + 'static,
+    {
+        let failure = self.failure.lock().clone().filter(|(at, _)| at.elapsed() < FAILURE_LASTS);
+        let is_retry = failure.is_some();
+        let task = CONNECTIONS.as_ref()?.spawn(async move {
+            let mut session = match self.session.try_lock() {
+                Ok(session) => session,
+                Err(_) if is_retry => return Ok(None),
+                Err(_) => self.session.lock().await,
+            };
+            let answer = self.send_request(&mut session, &request).await;
+            *self.failure.lock() = answer.as_ref().err().map(|why| (Instant::now(), why.clone()));
+            answer
+        });
+        match failure {
+            Some((_, why)) => Err(why),
+            None => match timeout(REPORT_TIMEOUT, task).await {
+                Ok(answer) => answer.map_err(|error| error.to_string())?,
+                Err(_) => Err(no_answer(REPORT_TIMEOUT)),
+            },
+        }
+    }
+
+    /// Sends a request without waiting for it, unless the last such request is still running. Its result is lost.
+    pub(super) fn send_in_background(self: Arc<Self>, request: Request) {
+        let Ok(runtime) = CONNECTIONS.as_ref() else { return };
+        runtime.spawn(async move {
+            let _alone = self.background.try_lock().ok()?;
+            Session::open(&self.route, false).await.ok()??.send_request::<()>(&request).await.ok()
+        });
+    }
+
+    async fn send_request<T: DeserializeOwned>(
+        &self,
+        kept: &mut Option<Session>,
+        request: &Request,
+    ) -> Result<Option<T>, String> {
+        loop {
+            let is_new = kept.is_none();
+            let session = if is_new { Session::open(&self.route, false).await? } else { kept.take() };
+            let Some(mut session) = session else { return Ok(None) };
+            match timeout(READ_TIMEOUT, session.send_request(request)).await {
+                Ok(Ok(answer)) => {
+                    *kept = Some(session);
+                    return answer.map_err(|error| error.message);
+                }
+                Ok(Err(why)) if is_new => return Err(why),
+                // The host restarted, or got another kitc.
+                Ok(Err(_)) => {}
+                Err(_) => return Err(no_answer(READ_TIMEOUT)),
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "../../../system/tests/support/ssh_settings.rs"]
+mod ssh_settings;
+
+#[cfg(test)]
+mod tests {
+    use super::ssh_settings::settings_of;
+    use super::*;
+    use crate::host_list::tests::{ip, three_hosts};
+
+    fn route_to(host: &HostEntry) -> Result<Route, InvalidLogin> {
+        Route::from_manager(Path::new("/kit/boot.json"), ip(1), ip(2), host)
+    }
+
+    #[test]
+    fn manager_trusts_only_the_host_keys_of_the_list() {
+        let command = route_to(&three_hosts().hosts[&ip(2)]).unwrap().command(false);
+        let settings = settings_of(&command, "HostName elsewhere.invalid\nKnownHostsCommand /bin/true\n");
+        for line in ["hostname 10.0.0.2", "globalknownhostsfile /dev/null", "userknownhostsfile /kit/known_hosts"] {
+            assert!(settings.lines().any(|setting| setting == line), "{line}: {settings}");
+        }
+        assert!(!settings.contains("knownhostscommand"), "{settings}");
+    }
+
+    #[test]
+    fn manager_refuses_a_user_with_special_characters() {
+        let host = HostEntry { user: "a;b".to_owned(), ..three_hosts().hosts[&ip(2)].clone() };
+        assert_eq!(route_to(&host), Err(InvalidLogin::User("a;b".to_owned())));
+    }
+}

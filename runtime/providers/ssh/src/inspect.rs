@@ -1,0 +1,162 @@
+//! State of a host before Kit is installed on it. A shell script reads it, and changes nothing.
+
+use std::io::{Seek as _, Write as _};
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use kit_model::{IpNet, NodeId};
+use kit_system::process::output_of;
+use kit_system::ssh::SshLogin;
+use kit_system::{OperatorError, codes};
+use serde_json::Value;
+use tokio::time::timeout;
+
+use super::protocol::HostRecord;
+
+const SCRIPT: &str = include_str!("inspect.sh");
+
+/// Runs a script from standard input as root. Its arguments are the user and the connection of the login, which `sudo` hides.
+const RUN_SCRIPT: &str =
+    r#"sh -c 'set -- sh -s "$(id -un)" "$SSH_CONNECTION"; test "$(id -u)" = 0 || exec sudo -n "$@"; exec "$@"'"#;
+
+/// Timeout of the script. Docker waits 20 s for a leader of the Swarm, in each of three requests.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Runs a shell script as root on a host, and returns its output.
+pub(super) async fn run_script(login: &SshLogin, script: &str) -> Result<String, String> {
+    let write = || {
+        let mut file = tempfile::tempfile()?;
+        // The shell reads the whole script before a command can read standard input.
+        write!(file, "{{\n{script}\n}} </dev/null\n")?;
+        file.rewind().map(|()| file)
+    };
+    let input = write().map_err(|error| format!("cannot write a temporary file: {error}"))?;
+    let mut ssh = login.batch_command(&[]);
+    ssh.arg(RUN_SCRIPT);
+    Ok(String::from_utf8_lossy(&output_of(ssh, input.into()).await?).into_owned())
+}
+
+/// Output of `inspect.sh`.
+#[derive(Debug, Clone)]
+pub(super) struct Facts(pub(super) String);
+
+/// Swarm, as one of its managers reports it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoundSwarm {
+    /// The node of that manager.
+    pub manager: NodeId,
+    /// All nodes, in order of host name.
+    pub nodes: Vec<FoundNode>,
+    /// Address pools of its overlay networks.
+    pub overlay_pools: Vec<IpNet>,
+    /// True if a manager needs a key after each start of Docker.
+    pub is_autolocked: bool,
+}
+
+/// Node of a Swarm that Kit does not manage yet.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FoundNode {
+    /// Its ID.
+    pub id: NodeId,
+    /// The host name that it reports.
+    pub hostname: String,
+    /// The address that a manager advertises, or from which a worker connects.
+    pub ip: Option<IpAddr>,
+    /// True for a manager.
+    pub is_manager: bool,
+    /// True for the leader.
+    pub is_leader: bool,
+    /// True if it is ready and, as a manager, reachable.
+    pub is_ready: bool,
+}
+
+impl Facts {
+    pub(super) async fn of(login: &SshLogin) -> Result<Self, String> {
+        Self::with_route(login, None).await
+    }
+
+    /// Also finds the source address of the host's connections to `peer`.
+    pub(super) async fn with_route(login: &SshLogin, peer: Option<IpAddr>) -> Result<Self, String> {
+        let script = format!("peer={}\n{SCRIPT}", peer.map(|ip| ip.to_string()).unwrap_or_default());
+        let late = |_| format!("no answer within {} s", INSPECT_TIMEOUT.as_secs());
+        let facts = Self(timeout(INSPECT_TIMEOUT, run_script(login, &script)).await.map_err(late)??);
+        if facts.has("end", "done") { Ok(facts) } else { Err("its login does not run shell commands".to_owned()) }
+    }
+
+    pub(super) fn all<'f>(&'f self, name: &'f str) -> impl Iterator<Item = &'f str> {
+        self.0.lines().filter_map(move |line| line.strip_prefix("fact ")?.strip_prefix(name)?.strip_prefix(' '))
+    }
+
+    pub(super) fn one<'f>(&'f self, name: &'f str) -> &'f str {
+        self.all(name).next().unwrap_or_default()
+    }
+
+    pub(super) fn has(&self, name: &str, value: &str) -> bool {
+        self.all(name).any(|found| found == value)
+    }
+
+    /// Returns Kit's record on the host, if it was enrolled before.
+    pub(super) fn record(&self) -> Option<HostRecord> {
+        serde_json::from_str(self.one("record")).ok()
+    }
+
+    /// Returns the part of `docker info` about the Swarm. Null if Docker does not answer.
+    pub(super) fn swarm_info(&self) -> Value {
+        serde_json::from_str::<Value>(self.one("info")).map(|info| info["Swarm"].clone()).unwrap_or_default()
+    }
+
+    /// Returns the host's node, if Docker runs as an active one.
+    pub(super) fn node(&self) -> Option<NodeId> {
+        let swarm = self.swarm_info();
+        swarm["NodeID"].as_str().filter(|_| swarm["LocalNodeState"] == "active").map(NodeId::from)
+    }
+
+    /// Returns the Swarm, if the host is one of its managers and it has a leader.
+    pub(super) fn swarm(&self) -> Option<FoundSwarm> {
+        let nodes = self.all("node").map(|node| found_node(&serde_json::from_str(node).ok()?));
+        let mut nodes: Vec<FoundNode> = nodes.collect::<Option<_>>()?;
+        nodes.sort_by(|one, other| (&one.hostname, one.ip).cmp(&(&other.hostname, other.ip)));
+        let cluster = &self.swarm_info()["Cluster"];
+        let pools = cluster["DefaultAddrPool"].as_array().into_iter().flatten();
+        Some(FoundSwarm {
+            manager: self.node().filter(|_| !nodes.is_empty())?,
+            nodes,
+            overlay_pools: pools.filter_map(|pool| pool.as_str()?.parse().ok()).collect(),
+            is_autolocked: cluster["Spec"]["EncryptionConfig"]["AutoLockManagers"] == true,
+        })
+    }
+}
+
+fn found_node(node: &Value) -> Option<FoundNode> {
+    let (status, manager) = (&node["Status"], &node["ManagerStatus"]);
+    let is_manager = node["Spec"]["Role"] == "manager" || manager.is_object();
+    let advertised = manager["Addr"].as_str().and_then(|text| Some(text.parse::<SocketAddr>().ok()?.ip()));
+    Some(FoundNode {
+        id: node["ID"].as_str()?.into(),
+        hostname: node["Description"]["Hostname"].as_str().unwrap_or_default().to_owned(),
+        ip: advertised.or_else(|| status["Addr"].as_str()?.parse().ok()).filter(|ip| !ip.is_unspecified()),
+        is_manager,
+        is_leader: manager["Leader"] == true,
+        is_ready: status["State"] == "ready" && (!is_manager || manager["Reachability"] == "reachable"),
+    })
+}
+
+/// Returns the Swarm of the manager with this login. Changes nothing.
+///
+/// # Errors
+/// If the login fails, the host is not a manager of a Swarm with a leader, or Kit manages it already.
+pub async fn inspect_swarm(login: &SshLogin) -> Result<FoundSwarm, OperatorError> {
+    let url = login.url();
+    let facts = Facts::of(login).await.map_err(|why| {
+        OperatorError::new(codes::NOT_REACHABLE, format!("cannot log in to {url}: {why}"))
+            .with_help(format!("`ssh {url} sudo -n true` must work without a password or a question"))
+    })?;
+    if facts.has("file", kit_system::machine::BOOT_DOCUMENT) {
+        return Err(OperatorError::new(codes::CANNOT_ADOPT, format!("Kit manages {url} already"))
+            .with_help(format!("`kitc status --via {url}` shows its cluster")));
+    }
+    facts.swarm().ok_or_else(|| {
+        OperatorError::new(codes::NOT_A_MANAGER, format!("{url} is not a manager of a Swarm with a leader"))
+            .with_help(format!("`ssh {url} sudo docker node ls` shows the reason"))
+    })
+}

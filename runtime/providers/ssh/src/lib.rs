@@ -1,0 +1,36 @@
+//! Provider for hosts that Kit did not create, and reaches over SSH (`std/ssh`).
+//!
+//! The planner's terms map to a host like this. [`kit_model::Wording`] translates them in messages.
+//!
+//! | planner | host |
+//! | --- | --- |
+//! | volume | Docker's data directory |
+//! | create machine | write a boot document and run `kitc boot`; a node of the Swarm is adopted without a restart |
+//! | terminate machine | stop Docker and Kit; all data stays |
+//! | reboot machine | `systemctl reboot`, or the power command if the host does not answer |
+//!
+//! | file | content |
+//! | --- | --- |
+//! | `inspect.rs`, `preflight.rs` | state of a host before Kit is on it, and whether it can join |
+//! | `enroll.rs` | the operator installs Kit on hosts, and removes it |
+//! | `evict.rs` | the operator removes a host that was stolen |
+//! | `host_list.rs` | hosts of a cluster with their public keys |
+//! | `protocol.rs`, `connection.rs` | requests to a host, over `ssh` |
+//! | `agent.rs`, `authorized_keys.rs` | `kitc host`, which executes them |
+//! | `provider.rs`, `operator.rs` | access of controllers and of operators |
+
+mod agent;
+mod authorized_keys;
+mod connection;
+mod enroll;
+mod evict;
+mod host_list;
+mod inspect;
+mod operator;
+mod preflight;
+mod protocol;
+mod provider;
+
+pub use agent::serve_host;
+pub use inspect::{FoundNode, FoundSwarm, inspect_swarm};
+pub use operator::{DEFINITION, release_hosts};

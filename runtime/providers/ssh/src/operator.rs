@@ -1,0 +1,158 @@
+//! The provider's definition, and the hosts as an operator sees them with their own SSH login.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use kit_graph::{Cluster, Graph, Secrets};
+use kit_model::{Address, BootId, HostState, Provider, Spec, StepLog};
+use kit_provider::{Bootstrap, MachineAccess, OperatorProvider, ProviderDefinition, Revision};
+use kit_system::machine::BOOT_DOCUMENT;
+use kit_system::own_program::KITC;
+use kit_system::ssh::{SshLogin, SshTunnel};
+use kit_system::{OperatorError, atomic_file, codes};
+use parking_lot::Mutex;
+use serde::Deserialize as _;
+use serde_json::{Map, Value, json};
+
+use crate::enroll::install_kitc;
+use crate::protocol::Request;
+use crate::provider::{SshProvider, targets_of};
+
+/// The provider of `std/ssh`.
+pub const DEFINITION: ProviderDefinition = ProviderDefinition {
+    name: "ssh",
+    for_manager,
+    for_operator,
+    hosts: Some(hosts),
+    data_source: None,
+    rebalance_recommendation: None,
+};
+
+fn unreadable(why: impl ToString) -> OperatorError {
+    OperatorError::new(codes::STATE_UNREADABLE, why.to_string())
+}
+
+fn hosts(spec: &Spec) -> Result<Map<String, Value>, OperatorError> {
+    Ok(targets_of(spec)?.into_iter().map(|(ip, target)| (ip.to_string(), json!(target))).collect())
+}
+
+fn for_manager(_cluster: &Cluster) -> Result<Arc<dyn Provider>, OperatorError> {
+    Ok(Arc::new(SshProvider::on_manager(Path::new(BOOT_DOCUMENT)).map_err(unreadable)?))
+}
+
+fn for_operator(cluster: &str, hosts: &Value) -> Result<OperatorProvider, OperatorError> {
+    let provider = Arc::new(SshProvider::new(cluster, BTreeMap::deserialize(hosts).map_err(unreadable)?));
+    let machines = SshMachines { provider: Arc::clone(&provider), tunnels: Mutex::default() };
+    Ok(OperatorProvider {
+        provider: Arc::clone(&provider) as _,
+        bootstrap: provider,
+        machines: Some(Arc::new(machines)),
+    })
+}
+
+/// Removes Kit from the hosts of a cluster, after `confirm` has accepted their members and addresses, and the errors of hosts that are left out.
+/// Docker and the Swarm keep running. Deletes the cluster's `directory` on this computer.
+///
+/// # Errors
+/// If a host refuses, Kit is on none that answers, or `confirm` fails.
+pub async fn release_hosts<E: From<OperatorError>>(
+    graph: &Graph,
+    directory: &Path,
+    confirm: impl FnOnce(&[(Address, IpAddr)], &[String]) -> Result<(), E>,
+    step: StepLog<'_>,
+) -> Result<(), E> {
+    let provider = SshProvider::of(&Revision::of(graph)?.spec).map_err(OperatorError::from)?;
+    let failed = |why: String| {
+        OperatorError::new(codes::HOST_REFUSED, why)
+            .with_help("correct this, and run the same command again to continue")
+    };
+    let (hosts, silent) = provider.enrolled_hosts().await.map_err(failed)?;
+    if hosts.is_empty() {
+        let why = format!("no host that answers belongs to cluster {}", provider.cluster);
+        return Err(OperatorError::new(codes::NO_CLUSTER, why).with_causes(silent).into());
+    }
+    confirm(&Vec::from_iter(hosts.into_iter().map(|(ip, own)| (own.address, ip))), &silent)?;
+    provider.release(step).await.map_err(failed)?;
+    Ok(atomic_file::remove(directory).map_err(unreadable)?)
+}
+
+#[async_trait]
+impl Bootstrap for SshProvider {
+    fn set_secrets(&self, secrets: Secrets) {
+        *self.first_secrets.lock() = secrets;
+    }
+
+    async fn prepare(&self, revision: &Revision, _step: StepLog<'_>) -> Result<(), OperatorError> {
+        *self.first_revision.lock() = Some(Arc::clone(&revision.bytes));
+        Ok(())
+    }
+}
+
+/// The hosts of one cluster.
+struct SshMachines {
+    provider: Arc<SshProvider>,
+    /// Tunnels to the Docker Engines of managers. Each is opened on first use.
+    tunnels: Mutex<BTreeMap<IpAddr, SshTunnel>>,
+}
+
+impl SshMachines {
+    /// Returns the IP address of a member's host, if it answers and Kit runs on it.
+    async fn running_ip(&self, member: &Address) -> Result<IpAddr, String> {
+        let ip = self.provider.ip_of(member)?;
+        let report = self.provider.connection(ip)?.report().await?.ok_or("Kit is not installed on it")?;
+        report.record.live_machine().map(|_| ip).ok_or_else(|| "Kit has not started Docker on it".to_owned())
+    }
+
+    fn is_manager(&self, ip: IpAddr) -> bool {
+        self.provider.known_list().is_some_and(|list| list.managers().contains(&ip))
+    }
+}
+
+#[async_trait]
+impl MachineAccess for SshMachines {
+    async fn state(&self, member: &Address) -> HostState {
+        self.running_ip(member).await.map_or_else(HostState::Down, |_| HostState::Running(BootId::from("elsewhere")))
+    }
+
+    async fn engine_socket(&self, member: &Address) -> Result<PathBuf, String> {
+        let ip = self.provider.ip_of(member)?;
+        if !self.is_manager(ip) {
+            return Err("it is not a manager".to_owned());
+        }
+        if let Some(tunnel) = self.tunnels.lock().get(&ip) {
+            return Ok(tunnel.socket().to_owned());
+        }
+        let url = self.provider.login(self.running_ip(member).await?)?.url();
+        let opened = tokio::task::spawn_blocking(move || SshTunnel::open(&url)).await;
+        let tunnel = opened.map_err(|error| error.to_string())?.map_err(|error| error.message)?;
+        Ok(self.tunnels.lock().entry(ip).or_insert(tunnel).socket().to_owned())
+    }
+
+    async fn controller_file(&self, member: &Address, name: &str) -> Result<Option<Vec<u8>>, String> {
+        let connection = self.provider.connection(self.provider.ip_of(member)?)?;
+        let text: Option<String> = connection.read(Request::ReadFile { name: name.to_owned() }).await?;
+        Ok(text.map(String::into_bytes))
+    }
+
+    async fn run_kitc(&self, member: &Address, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        let login = self.provider.login(self.running_ip(member).await?)?;
+        login.run_as_root(&format!("{KITC} {}", arguments.join(" ")), Stdio::null()).await
+    }
+
+    async fn install_kitc(&self, member: &Address, program: &Path, sha256: &str) -> Result<(), String> {
+        let ip = self.provider.ip_of(member)?;
+        install_kitc(&self.provider.login(ip)?, program, sha256, self.is_manager(ip)).await
+    }
+
+    fn login(&self, member: &Address) -> Option<SshLogin> {
+        self.provider.login(self.provider.ip_of(member).ok()?).ok()
+    }
+
+    fn clock_ahead_ms(&self) -> i64 {
+        self.tunnels.lock().values().next().map_or(0, SshTunnel::ahead_ms)
+    }
+}

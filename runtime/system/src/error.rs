@@ -1,0 +1,50 @@
+//! Errors that an operator reads.
+
+use thiserror::Error;
+
+/// Error with a stable code, which `kitc explain` describes.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{message}")]
+pub struct OperatorError {
+    /// The stable code.
+    pub code: &'static str,
+    /// The problem.
+    pub message: String,
+    /// Underlying errors, such as one of each manager.
+    pub causes: Vec<String>,
+    /// The suggested fix.
+    pub help: Option<String>,
+}
+
+impl OperatorError {
+    /// Returns an error with one of the [`crate::codes`].
+    pub fn new(code: &'static str, message: impl Into<String>) -> Self {
+        Self { code, message: message.into(), causes: Vec::new(), help: None }
+    }
+
+    /// Sets the suggested fix.
+    pub fn with_help(mut self, help: impl Into<String>) -> Self {
+        self.help = Some(help.into());
+        self
+    }
+
+    /// Replaces the message.
+    pub fn about(self, message: impl Into<String>) -> Self {
+        Self { message: message.into(), ..self }
+    }
+
+    /// Sets the underlying errors.
+    pub fn with_causes(mut self, causes: Vec<String>) -> Self {
+        self.causes = causes;
+        self
+    }
+
+    /// Returns the message with the underlying errors in one line.
+    #[must_use]
+    pub fn in_one_line(&self) -> String {
+        if self.causes.is_empty() {
+            return self.message.clone();
+        }
+        format!("{} ({})", self.message, self.causes.join("; "))
+    }
+}

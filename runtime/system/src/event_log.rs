@@ -1,0 +1,268 @@
+//! Structured events of controllers.
+
+use std::collections::BTreeMap;
+use std::fs::{self, OpenOptions};
+use std::io::{Read as _, Seek as _, SeekFrom, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::Mutex;
+
+use kit_model::{Address, Level, Report};
+use serde::{Deserialize, Serialize};
+
+use crate::{OperatorError, codes};
+
+/// Size at which the log is rotated, in bytes. With one rotated file, the log has about 10,000 events.
+const MAX_LOG_BYTES: u64 = 1 << 20;
+
+/// Name of the log.
+pub const EVENTS: &str = "events.jsonl";
+/// Name of the rotated log.
+pub const FORMER_EVENTS: &str = "events.1.jsonl";
+
+/// Directory next to a manager's log, with a directory for the copy of each other manager's log.
+const PEERS: &str = "peers";
+
+/// Size of the end of a log that counts as its newest events, in bytes: several hundred.
+const NEWEST_BYTES: u64 = 128 << 10;
+
+/// Event of a controller.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EventRecord {
+    /// Time in milliseconds since 1970, by the clock of the controller's machine.
+    pub wall_ms: u64,
+    /// Member of the controller. None for the operator's process.
+    #[serde(rename = "replica", default, skip_serializing_if = "Option::is_none")]
+    pub controller: Option<Address>,
+    /// Error code of a condition (`kitc explain`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub code: Option<String>,
+    /// The event itself.
+    #[serde(flatten)]
+    pub report: Report,
+}
+
+impl EventRecord {
+    /// Creates the record of a report.
+    #[must_use]
+    pub fn new(wall_ms: u64, controller: Option<Address>, report: Report) -> Self {
+        let code = report.reason.as_ref().map(|reason| reason.code().to_owned());
+        Self { wall_ms, controller, code, report }
+    }
+}
+
+/// Returns a report without an address.
+pub fn report(level: Level, kind: &str, message: impl Into<String>) -> Report {
+    Report { level, kind: kind.to_owned(), address: None, message: message.into(), reason: None }
+}
+
+/// Receiver of events.
+pub trait EventSink: Send + Sync {
+    /// Handles one event. Errors are ignored.
+    fn event(&self, event: &EventRecord);
+}
+
+/// Log file with one event per line, in JSON. It is rotated at a fixed size.
+#[derive(Debug)]
+pub struct EventLog {
+    path: PathBuf,
+    /// Held during a write, so that lines are not mixed.
+    writing: Mutex<()>,
+}
+
+impl EventLog {
+    /// Opens the log in `directory`.
+    #[must_use]
+    pub fn in_directory(directory: &Path) -> Self {
+        let path = directory.join(EVENTS);
+        // A crash may have left an incomplete last line. The next event needs a new line.
+        if fs::read(&path).is_ok_and(|bytes| bytes.last().is_some_and(|last| *last != b'\n')) {
+            let _ = OpenOptions::new().append(true).open(&path).and_then(|mut file| file.write_all(b"\n"));
+        }
+        Self { path, writing: Mutex::new(()) }
+    }
+
+    /// Opens the copy of another manager's log.
+    pub fn copy_of(&self, member: &Address) -> Self {
+        let directory = self.path.with_file_name(PEERS).join(member.as_str());
+        // Without it, the writes fail too, and are ignored.
+        let _ = fs::create_dir_all(&directory);
+        Self::in_directory(&directory)
+    }
+
+    /// Returns the newest events, the oldest first. None if the log cannot be read.
+    pub fn newest(&self) -> Vec<EventRecord> {
+        let mut bytes = Vec::new();
+        for path in [self.path.clone(), self.path.with_file_name(FORMER_EVENTS)] {
+            let wanted = NEWEST_BYTES.saturating_sub(bytes.len() as u64);
+            let offset = fs::metadata(&path).map_or(0, |file| file.len()).saturating_sub(wanted);
+            bytes.splice(..0, read_from(&path, offset).unwrap_or_default());
+        }
+        bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()).collect()
+    }
+
+    fn append(&self, event: &EventRecord) -> std::io::Result<()> {
+        let _writing = self.writing.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if fs::metadata(&self.path).is_ok_and(|file| file.len() > MAX_LOG_BYTES) {
+            fs::rename(&self.path, self.path.with_file_name(FORMER_EVENTS))?;
+        }
+        let mut line = serde_json::to_vec(event)?;
+        line.push(b'\n');
+        // With a single write, a crash can truncate a line, but never mix two.
+        OpenOptions::new().create(true).append(true).open(&self.path)?.write_all(&line)
+    }
+}
+
+impl EventSink for EventLog {
+    fn event(&self, event: &EventRecord) {
+        // A full disk must not stop the controller. Its decisions are also in the cluster state.
+        let _ = self.append(event);
+    }
+}
+
+/// Reader of the logs of all controllers of a cluster.
+pub struct EventReader {
+    members: PathBuf,
+    /// True if it reads the copies that these members have of the logs of other managers.
+    reads_copies: bool,
+    /// Number of bytes that were read from each log.
+    read: BTreeMap<PathBuf, u64>,
+}
+
+impl EventReader {
+    /// Returns a reader for the cluster with this directory. The first read returns all events.
+    #[must_use]
+    pub fn new(cluster: &Path) -> Self {
+        Self::of(&cluster.join("members"))
+    }
+
+    /// Returns a reader for the events of the other managers, if this machine is a manager. They arrive within about ten seconds.
+    #[must_use]
+    pub fn of_other_managers(cluster: &Path) -> Self {
+        Self { reads_copies: true, ..Self::new(cluster) }
+    }
+
+    /// Returns a reader for the members' directories in `members`.
+    #[must_use]
+    pub fn of(members: &Path) -> Self {
+        Self { members: members.to_owned(), reads_copies: false, read: BTreeMap::new() }
+    }
+
+    /// Returns the events since the last call, sorted by time.
+    ///
+    /// # Errors
+    /// If a log cannot be read.
+    pub fn new_events(&mut self) -> Result<Vec<EventRecord>, OperatorError> {
+        let mut events = Vec::new();
+        let mut directories = directories_in(&self.members).map_err(|error| unreadable(&self.members, &error))?;
+        if self.reads_copies {
+            directories =
+                directories.iter().flat_map(|it| directories_in(&it.join(PEERS)).unwrap_or_default()).collect();
+        }
+        for directory in directories {
+            let before = self.read.get(&directory).copied();
+            let length = fs::metadata(directory.join(EVENTS)).map_or(0, |file| file.len());
+            let bytes = match before {
+                // The log was rotated, so the rest of the previous file comes first.
+                Some(read) if length < read => read_from(&directory.join(FORMER_EVENTS), read)
+                    .and_then(|old| Ok((old, read_from(&directory.join(EVENTS), 0)?))),
+                Some(read) => read_from(&directory.join(EVENTS), read).map(|new| (Vec::new(), new)),
+                None => read_from(&directory.join(FORMER_EVENTS), 0)
+                    .and_then(|old| Ok((old, read_from(&directory.join(EVENTS), 0)?))),
+            };
+            let (old, new) = bytes.map_err(|error| unreadable(&directory, &error))?;
+            // An incomplete line is read again with the next call.
+            let whole = new.iter().rposition(|byte| *byte == b'\n').map_or(0, |last| last + 1);
+            let begun = before.filter(|read| length >= *read).unwrap_or(0);
+            self.read.insert(directory, begun + whole as u64);
+            for bytes in [old.as_slice(), &new[..whole]] {
+                events.extend(bytes.split(|byte| *byte == b'\n').filter_map(|line| serde_json::from_slice(line).ok()));
+            }
+        }
+        events.sort_by_key(|event: &EventRecord| event.wall_ms);
+        Ok(events)
+    }
+}
+
+fn directories_in(path: &Path) -> std::io::Result<Vec<PathBuf>> {
+    match fs::read_dir(path) {
+        Ok(entries) => {
+            let mut found: Vec<PathBuf> = entries.map(|entry| Ok(entry?.path())).collect::<std::io::Result<_>>()?;
+            found.sort();
+            Ok(found)
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Returns the content of the file from `offset`. Empty if the file does not exist.
+fn read_from(path: &Path, offset: u64) -> std::io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    match fs::File::open(path) {
+        Ok(mut file) => {
+            file.seek(SeekFrom::Start(offset))?;
+            // The log never grows to twice the rotation size.
+            file.take(2 * MAX_LOG_BYTES).read_to_end(&mut bytes)?;
+            Ok(bytes)
+        }
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(bytes),
+        Err(error) => Err(error),
+    }
+}
+
+fn unreadable(path: &Path, error: &std::io::Error) -> OperatorError {
+    OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(number: u64, message: &str) -> EventRecord {
+        EventRecord::new(number, Some(Address::from("managers.m1")), report(Level::Info, "step", message))
+    }
+
+    fn reader(members: &Path) -> EventReader {
+        EventReader::of(members)
+    }
+
+    #[test]
+    fn log_is_rotated_and_readers_miss_no_event() {
+        let members = tempfile::tempdir().unwrap();
+        let directory = members.path().join("managers.m1");
+        fs::create_dir(&directory).unwrap();
+        let log = EventLog::in_directory(&directory);
+        let message = "x".repeat(1000);
+        let mut keeps_up = reader(members.path());
+        let mut seen = 0;
+        for number in 0..3000 {
+            log.event(&event(number, &message));
+            if number % 100 == 99 {
+                for read in keeps_up.new_events().unwrap() {
+                    assert_eq!(read.wall_ms, seen);
+                    seen += 1;
+                }
+            }
+        }
+        assert_eq!(seen, 3000);
+        let late = reader(members.path()).new_events().unwrap();
+        assert_eq!(late.last().unwrap().wall_ms, 2999);
+        assert!(late.windows(2).all(|pair| pair[0].wall_ms + 1 == pair[1].wall_ms));
+        let size: u64 = fs::read_dir(&directory).unwrap().map(|file| file.unwrap().metadata().unwrap().len()).sum();
+        assert!(size < 3 * MAX_LOG_BYTES, "{size}");
+    }
+
+    #[test]
+    fn incomplete_line_is_skipped() {
+        let members = tempfile::tempdir().unwrap();
+        let directory = members.path().join("managers.m1");
+        fs::create_dir(&directory).unwrap();
+        EventLog::in_directory(&directory).event(&event(1, "whole"));
+        let path = directory.join(EVENTS);
+        let mut bytes = fs::read(&path).unwrap();
+        bytes.extend_from_slice(b"{\"wall_ms\":2,\"lev");
+        fs::write(&path, bytes).unwrap();
+        EventLog::in_directory(&directory).event(&event(3, "next"));
+        assert_eq!(reader(members.path()).new_events().unwrap(), [event(1, "whole"), event(3, "next")]);
+    }
+}

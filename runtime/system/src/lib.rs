@@ -1,0 +1,34 @@
+//! What the controller, the agent, the operator and the providers need from the operating system: files, clocks, processes and ssh. Their
+//! errors with a code are here too.
+//!
+//! Files are replaced atomically and read with a limit, because a machine can lose power at any time, and another one may have written them:
+//!
+//! ```
+//! use kit_system::atomic_file;
+//!
+//! let directory = tempfile::tempdir()?;
+//! let path = directory.path().join("state");
+//! atomic_file::replace(&path, b"formed")?;
+//! assert_eq!(atomic_file::read_limited(&path, 16)?.as_deref(), Some(&b"formed"[..]));
+//! assert!(atomic_file::read_limited(&path, 2).is_err());
+//! # Ok::<(), std::io::Error>(())
+//! ```
+
+pub mod atomic_file;
+pub mod clock;
+pub mod codes;
+pub mod console;
+mod error;
+pub mod event_log;
+pub mod file_lock;
+pub mod file_name;
+pub mod machine;
+pub mod mounts;
+pub mod own_address;
+pub mod own_program;
+pub mod private_directory;
+pub mod process;
+pub mod random;
+pub mod ssh;
+
+pub use error::OperatorError;

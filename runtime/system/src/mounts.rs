@@ -1,0 +1,43 @@
+//! The mount table of this machine.
+
+use std::path::Path;
+use std::{fs, io};
+
+const TABLE: &str = "/proc/self/mountinfo";
+
+/// Returns true if something is mounted at `path`.
+///
+/// # Errors
+/// When the kernel's mount table cannot be read.
+pub fn is_mounted(path: &Path) -> io::Result<bool> {
+    let table = fs::read_to_string(TABLE).map_err(|error| io::Error::new(error.kind(), format!("{TABLE}: {error}")))?;
+    // The table has neither symbolic links nor trailing slashes.
+    Ok(lists(&table, path.canonicalize().as_deref().unwrap_or(path)))
+}
+
+/// The mount point is the fifth word of a line, with some bytes in octal (proc_pid_mountinfo(5)).
+fn lists(table: &str, path: &Path) -> bool {
+    let shown = path.display().to_string().replace('\\', "\\134").replace(' ', "\\040");
+    table.lines().any(|line| line.split(' ').nth(4) == Some(shown.as_str()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mount_point_is_found_by_another_spelling() {
+        assert!(is_mounted(Path::new("/proc/")).unwrap());
+    }
+
+    #[test]
+    fn mount_point_must_match_the_full_path() {
+        let table = "36 35 98:0 /mnt1 /var/lib/docker rw,noatime master:1 - ext4 /dev/root rw\n\
+                     37 35 98:0 / /a\\040b rw - ext4 /dev/root rw\n";
+        for (path, expected) in
+            [("/var/lib/docker", true), ("/var/lib", false), ("/var/lib/docker/x", false), ("/a b", true)]
+        {
+            assert_eq!(lists(table, Path::new(path)), expected, "{path}");
+        }
+    }
+}

@@ -1,0 +1,37 @@
+//! IP address of this machine, if it is a manager.
+
+use std::net::IpAddr;
+
+use kit_model::BootDocument;
+
+use crate::{OperatorError, codes};
+
+/// Returns the managers' IP address that an interface of this machine has. That an address can be bound proves nothing: with
+/// `ip_nonlocal_bind=1`, which keepalived needs, every address can.
+pub fn of_manager(document: &BootDocument) -> Result<IpAddr, OperatorError> {
+    let interfaces = if_addrs::get_if_addrs().map_err(|error| {
+        OperatorError::new(codes::NOT_IN_SWARM, format!("cannot list the IP addresses of this machine: {error}"))
+    })?;
+    let is_here = |ip: &&IpAddr| interfaces.iter().any(|interface| interface.ip() == **ip);
+    document.manager_ips.iter().find(is_here).copied().ok_or_else(|| {
+        let pinned: Vec<String> = document.manager_ips.iter().map(IpAddr::to_string).collect();
+        let why = format!("this machine has none of the managers' IP addresses ({})", pinned.join(", "));
+        OperatorError::new(codes::NOT_IN_SWARM, why)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn address_that_can_only_be_bound_is_not_the_own_one() {
+        // Linux binds all of 127.0.0.0/8, but the interface has only 127.0.0.1.
+        let document = serde_json::json!({
+            "uid": "u", "address": "managers.m2", "generation": 1, "revision": "sha256:1", "manager": true,
+            "manager_ips": ["127.0.0.2", "127.0.0.1"], "seed": false, "has_volume": true,
+        });
+        let own = of_manager(&serde_json::from_value(document).unwrap()).unwrap();
+        assert_eq!(own, IpAddr::from([127, 0, 0, 1]));
+    }
+}

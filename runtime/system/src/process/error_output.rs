@@ -1,0 +1,61 @@
+//! Error output of a program, copied to standard error. Events quote its last line.
+
+use std::io::Write;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use tokio::io::AsyncReadExt as _;
+use tokio::process::ChildStderr;
+use tokio::time::timeout;
+
+/// Maximum length of a quoted line, in bytes.
+const MAX_BYTES: usize = 300;
+
+/// Time for the last output of a program that has ended. Processes that it started may keep the pipe open.
+const TIME_LIMIT: Duration = Duration::from_millis(200);
+
+/// Copies the error output of a program until all its processes have closed it.
+pub struct ErrorOutput {
+    tail: Arc<Mutex<Vec<u8>>>,
+    copying: tokio::task::JoinHandle<()>,
+}
+
+impl ErrorOutput {
+    /// Starts to copy in a task of the current runtime.
+    pub fn copy(output: ChildStderr) -> Self {
+        Self::read(output, std::io::stderr())
+    }
+
+    /// Keeps only the end of the output, for a program that runs too often for the log.
+    pub fn tail_only(output: ChildStderr) -> Self {
+        Self::read(output, std::io::sink())
+    }
+
+    fn read(mut output: ChildStderr, mut copy: impl Write + Send + 'static) -> Self {
+        let tail = Arc::new(Mutex::new(Vec::new()));
+        let shared = Arc::clone(&tail);
+        let copying = tokio::spawn(async move {
+            let mut bytes = [0; 4096];
+            while let Ok(count @ 1..) = output.read(&mut bytes).await {
+                // The program must not stop because nothing reads this output.
+                let _ = copy.write_all(&bytes[..count]);
+                let mut tail = shared.lock().unwrap_or_else(PoisonError::into_inner);
+                tail.extend_from_slice(&bytes[..count]);
+                let excess = tail.len().saturating_sub(MAX_BYTES);
+                tail.drain(..excess);
+            }
+        });
+        Self { tail, copying }
+    }
+
+    /// Returns `why` with the last line of the output, once the program has ended.
+    pub async fn explain(self, why: String) -> String {
+        let _ = timeout(TIME_LIMIT, self.copying).await;
+        let tail = self.tail.lock().unwrap_or_else(PoisonError::into_inner);
+        let text = String::from_utf8_lossy(&tail);
+        match text.lines().rfind(|line| !line.trim().is_empty()) {
+            Some(line) => format!("{why}: {}", line.trim()),
+            None => why,
+        }
+    }
+}

@@ -1,0 +1,54 @@
+//! Child processes and their output.
+
+mod error_output;
+mod script;
+
+use std::io;
+use std::process::{Command, Stdio};
+
+pub use error_output::ErrorOutput;
+pub use script::{Output, run_script};
+use tokio::io::{AsyncRead, AsyncReadExt as _};
+
+/// Maximum size of ssh's error output that is read, in bytes.
+pub const MAX_STDERR_BYTES: u64 = 4096;
+
+/// Maximum size of a file that is read, in bytes. The status of 10,000 members has about 10 MB.
+pub const MAX_FILE_BYTES: u64 = 64 << 20;
+
+/// Runs a command and returns its output, or the last line of its error output.
+pub async fn output_of(command: Command, input: Stdio) -> Result<Vec<u8>, String> {
+    let mut command = tokio::process::Command::from(command);
+    command.kill_on_drop(true);
+    command.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let io_message = |error: io::Error| error.to_string();
+    let mut ssh = command.spawn().map_err(io_message)?;
+    let (printed, error_output) =
+        tokio::join!(all_of(ssh.stdout.take(), MAX_FILE_BYTES), all_of(ssh.stderr.take(), MAX_STDERR_BYTES));
+    let (printed, error_output) = (printed.map_err(io_message)?, error_output.map_err(io_message)?);
+    if ssh.wait().await.map_err(io_message)?.success() {
+        return Ok(printed);
+    }
+    Err(last_error_line(&String::from_utf8_lossy(&error_output)))
+}
+
+/// Reads at most `limit` bytes of `pipe`. The rest is discarded, so that it does not block the other end.
+pub async fn all_of(pipe: Option<impl AsyncRead + Unpin>, limit: u64) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    let Some(mut pipe) = pipe else { return Ok(bytes) };
+    (&mut pipe).take(limit).read_to_end(&mut bytes).await?;
+    tokio::io::copy(&mut pipe, &mut tokio::io::sink()).await?;
+    Ok(bytes)
+}
+
+/// Returns the last line of ssh's error output.
+pub fn last_error_line(stderr_text: &str) -> String {
+    let last = stderr_text.lines().rev().map(str::trim).find(|line| !line.is_empty());
+    last.unwrap_or("ssh ended without an error message").to_owned()
+}
+
+/// True if `text` needs no quoting in a shell, and cannot be an option of ssh. `also` has more allowed characters.
+pub fn is_plain(text: &str, also: &str) -> bool {
+    let fits = |one: char| one.is_ascii_alphanumeric() || "-_.".contains(one) || also.contains(one);
+    !text.is_empty() && !text.starts_with('-') && text.chars().all(fits)
+}

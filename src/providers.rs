@@ -1,0 +1,21 @@
+//! The providers of this build.
+
+use kit_provider::Registry;
+
+/// Message of a build without EC2.
+#[cfg(not(feature = "aws"))]
+pub(crate) const BUILT_WITHOUT_EC2: &str = "this kitc was built without EC2: install a release, or build it with `cargo install --locked --path . --features aws`";
+
+/// One line registers a provider.
+pub(crate) static PROVIDERS: Registry = Registry {
+    providers: &[
+        kit_docker::DEFINITION,
+        kit_ssh::DEFINITION,
+        #[cfg(feature = "aws")]
+        kit_aws::DEFINITION,
+    ],
+    left_out: &[
+        #[cfg(not(feature = "aws"))]
+        ("aws", BUILT_WITHOUT_EC2),
+    ],
+};
