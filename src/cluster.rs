@@ -1,5 +1,11 @@
 //! Options that select a cluster, and the connection to it.
 
+pub(crate) mod committed;
+pub(crate) mod compile;
+pub(crate) mod hosts;
+pub(crate) mod notices;
+pub(crate) mod remote;
+
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -13,39 +19,30 @@ use kit_system::OperatorError;
 use kit_system::machine::BOOT_DOCUMENT;
 use kit_system::ssh::SshTunnel;
 
-use crate::committed::{Committed, RefreshArgs};
-use crate::compile::{FileCluster, Input};
-use crate::console::Console;
-use crate::failure::{CodedFailure, Failure};
-use crate::inputs::InputArgs;
+use crate::cluster::committed::{Committed, RefreshArgs};
+use crate::cluster::compile::FileCluster;
+use crate::cluster::remote::ThroughManager;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::input::arguments::InputArgs;
+use crate::output::console::Console;
 use crate::providers::PROVIDERS;
-use crate::remote::{ThroughManager, aside};
+use crate::state_directory::default_state_directory;
 use crate::{codes, files};
-
-/// Default directory for the state of clusters on this machine.
-const STATE_DIRECTORY: &str = ".kit/sim";
 
 /// File in a cluster's state directory that names the cluster's `.kit` file.
 const CLUSTER_FILE: &str = "file";
 
-/// Environment variable that overrides [`STATE_DIRECTORY`].
-const STATE_DIRECTORY_VARIABLE: &str = "KIT_SIM_DIR";
-
-/// Returns the state directory for subcommands without `--state-dir`.
-pub(crate) fn default_state_directory() -> PathBuf {
-    std::env::var_os(STATE_DIRECTORY_VARIABLE).map_or_else(|| STATE_DIRECTORY.into(), PathBuf::from)
-}
-
 /// Options that select a cluster and how to reach it.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct ClusterArgs {
     /// Select a cluster by name, if this machine has several
     #[arg(long, value_name = "NAME")]
     cluster: Option<String>,
 
-    /// Directory for the state of clusters on this machine
-    #[arg(long, value_name = "DIR", env = STATE_DIRECTORY_VARIABLE, default_value = STATE_DIRECTORY, hide_env_values = true)]
-    state_dir: PathBuf,
+    /// Directory for the state of clusters on this machine [env: KIT_STATE_DIR] [default: .kit/clusters]
+    #[arg(long, value_name = "DIR")]
+    state_dir: Option<PathBuf>,
 
     /// New key for a cluster that has none yet. The first change stores it.
     #[arg(skip)]
@@ -82,48 +79,38 @@ pub(crate) struct AnyCluster {
     cluster_args: ClusterArgs,
 }
 
-impl Default for ClusterArgs {
-    fn default() -> Self {
-        let (new_key, secrets, manager) = Default::default();
-        Self {
-            cluster: None,
-            state_dir: default_state_directory(),
-            new_key,
-            secrets,
-            via: None,
-            manager,
-            is_provider_only: false,
-        }
-    }
-}
-
 impl ClusterArgs {
     /// Returns the operator for the cluster of `graph`. Creates the cluster's state on this machine if it is missing.
-    pub(crate) fn create_operator(&self, graph: &Graph) -> Result<Operator, Failure> {
+    pub(crate) async fn create_operator(&self, graph: &Graph) -> Result<Operator, Failure> {
         self.same(&graph.cluster.name)?;
-        if let Some(operator) = self.through_manager(&graph.cluster)? {
-            self.store_key(graph)?;
+        if let Some(operator) = self.through_manager(&graph.cluster).await? {
+            self.store_key(graph).await?;
             return Ok(operator);
         }
-        let operator = self.operator_of(self.clusters().create(graph)?);
-        self.store_key(graph)?;
+        let operator = self.operator_of(self.clusters().create(graph)?).await;
+        self.store_key(graph).await?;
         Ok(operator)
     }
 
     /// Returns the operator of `connection`, through a manager if it needs one.
-    fn operator_of(&self, connection: Connection) -> Operator {
+    async fn operator_of(&self, connection: Connection) -> Operator {
         let operator = Operator::new(connection);
-        if self.is_provider_only { operator } else { self.manager.find(operator) }
+        if self.is_provider_only { operator } else { self.manager.find(operator).await }
+    }
+
+    async fn if_exists(&self, connection: Option<Connection>) -> Result<Option<Operator>, Failure> {
+        let Some(connection) = connection else { return Ok(None) };
+        Ok(Some(self.operator_of(connection).await))
     }
 
     /// Returns the operator that works through a manager of the cluster, whether that is chosen or found.
-    fn manager_operator(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
-        Ok(self.at(cluster)?.filter(|operator| operator.connection.manager().is_some()))
+    async fn manager_operator(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
+        Ok(self.at(cluster).await?.filter(|operator| operator.connection.manager().is_some()))
     }
 
     /// Adds the fingerprints of the secrets to the graph, so that a changed secret creates a new revision. A secret that is not given
     /// keeps its committed fingerprint.
-    pub(crate) fn with_fingerprints(
+    pub(crate) async fn with_fingerprints(
         &self,
         graph: Graph,
         secrets: &BTreeMap<String, SecretText>,
@@ -149,15 +136,15 @@ impl ClusterArgs {
             let failure = Failure::new(codes::SECRET_NOT_KEPT, why);
             return Err(failure.with_help(format!("add --secret {parameter}=@FILE")));
         }
-        let stored = match self.manager_operator(&graph.cluster)? {
-            Some(operator) => block_on(async { Ok(operator.connection.swarm_key().await?) })?,
-            None => self.stored_key(&graph)?,
+        let stored = match self.manager_operator(&graph.cluster).await? {
+            Some(operator) => operator.connection.swarm_key().await?,
+            None => self.stored_key(&graph).await?,
         };
         let key = match stored {
             Some(key) => key,
             None => {
                 // The Swarm lacks the key of this machine if no manager was reachable when the cluster was created.
-                let own = kit_operator::key_of(&graph.cluster.name, &self.state_dir)?;
+                let own = kit_operator::key_of(&graph.cluster.name, self.state_directory())?;
                 let new = own.map_or_else(kit_operator::new_key, Ok)?;
                 self.new_key.get_or_init(|| new).clone()
             }
@@ -174,11 +161,11 @@ impl ClusterArgs {
     }
 
     /// Returns the cluster key from this machine or, for a real cluster, from its Swarm.
-    fn stored_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
-        match kit_operator::key_of(&graph.cluster.name, &self.state_dir)? {
+    async fn stored_key(&self, graph: &Graph) -> Result<Option<ClusterKey>, Failure> {
+        match kit_operator::key_of(&graph.cluster.name, self.state_directory())? {
             Some(key) => Ok(Some(key)),
             None => match self.clusters().of_graph(graph)? {
-                Some(connection) => aside(|| block_on(async { Ok(connection.swarm_key().await?) })),
+                Some(connection) => connection.swarm_key().await.map_err(Failure::from),
                 None => Ok(None),
             },
         }
@@ -186,7 +173,7 @@ impl ClusterArgs {
 
     /// Copies the cluster key from this machine to the initialized Swarm, so that a secret has the same fingerprint on managers.
     pub(crate) async fn share_key(&self, operator: &Operator) -> Result<(), OperatorError> {
-        match kit_operator::key_of(operator.connection.cluster(), &self.state_dir)? {
+        match kit_operator::key_of(operator.connection.cluster(), self.state_directory())? {
             Some(key)
                 if operator.connection.manager().is_none() || operator.connection.swarm_key().await?.is_none() =>
             {
@@ -197,63 +184,62 @@ impl ClusterArgs {
     }
 
     /// Stores the new key, if the fingerprints of `graph` needed one. Call it before the graph is committed.
-    pub(crate) fn store_key(&self, graph: &Graph) -> Result<(), Failure> {
+    pub(crate) async fn store_key(&self, graph: &Graph) -> Result<(), Failure> {
         let Some(key) = self.new_key.get() else { return Ok(()) };
-        match self.manager_operator(&graph.cluster)? {
-            Some(operator) => aside(|| block_on(async { Ok(operator.connection.store_swarm_key(key).await?) })),
-            None => Ok(kit_operator::store_key(&graph.cluster.name, &self.state_dir, key)?),
+        match self.manager_operator(&graph.cluster).await? {
+            Some(operator) => operator.connection.store_swarm_key(key).await.map_err(Failure::from),
+            None => Ok(kit_operator::store_key(&graph.cluster.name, self.state_directory(), key)?),
         }
     }
 
     /// Returns the operator for the cluster of `graph`. None if the cluster does not exist yet.
-    pub(crate) fn find_operator(&self, graph: &Graph) -> Result<Option<Operator>, Failure> {
+    pub(crate) async fn find_operator(&self, graph: &Graph) -> Result<Option<Operator>, Failure> {
         self.same(&graph.cluster.name)?;
-        if let Some(operator) = self.through_manager(&graph.cluster)? {
+        if let Some(operator) = self.through_manager(&graph.cluster).await? {
             return Ok(Some(operator));
         }
-        Ok(self.clusters().of_graph(graph)?.map(|connection| self.operator_of(connection)))
+        self.if_exists(self.clusters().of_graph(graph)?).await
     }
 
-    fn at(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
-        if let Some(operator) = self.through_manager(cluster)? {
+    async fn at(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
+        if let Some(operator) = self.through_manager(cluster).await? {
             return Ok(Some(operator));
         }
-        Ok(self.clusters().of_cluster(cluster)?.map(|connection| self.operator_of(connection)))
+        self.if_exists(self.clusters().of_cluster(cluster)?).await
     }
 
     /// Returns the operator for the cluster of `graph`. Fails if the cluster does not exist yet.
-    pub(crate) fn existing(&self, graph: &Graph) -> Result<Operator, Failure> {
-        self.find_operator(graph)?.ok_or_else(|| never_applied(&graph.cluster.name))
+    pub(crate) async fn existing(&self, graph: &Graph) -> Result<Operator, Failure> {
+        self.find_operator(graph).await?.ok_or_else(|| never_applied(&graph.cluster.name))
     }
 
     /// Returns the operator of the cluster in a file. None if the cluster does not exist yet, or its name is not known.
-    fn of_file(&self, file: &FileCluster) -> Result<Option<Operator>, Failure> {
+    async fn of_file(&self, file: &FileCluster) -> Result<Option<Operator>, Failure> {
         let Some(name) = self.cluster.as_ref().or(file.name.as_ref()) else { return Ok(None) };
         if let Some(provider) = &file.provider {
-            let known = self.at(&Cluster { name: name.clone(), provider: provider.clone(), leader: None })?;
+            let known = self.at(&Cluster { name: name.clone(), provider: provider.clone(), leader: None }).await?;
             // The hosts that were applied last come first: the file's may depend on committed parameters.
-            let exists = |it: &Operator| {
-                aside(|| block_on(async { Ok(it.cluster_claim().await?) })).is_ok_and(|it| it.is_some())
-            };
-            let is_known = |graph| !self.clusters().has_other_hosts(graph) && known.as_ref().is_some_and(exists);
-            return match &file.graph {
-                Some(graph) if graph.cluster.name == *name && !is_known(graph) => self.find_operator(graph),
-                _ => Ok(known),
-            };
+            let Some(graph) = file.graph.as_ref().filter(|graph| graph.cluster.name == *name) else { return Ok(known) };
+            if let Some(operator) = known.filter(|_| !self.clusters().has_other_hosts(graph))
+                && operator.cluster_claim().await.is_ok_and(|claim| claim.is_some())
+            {
+                return Ok(Some(operator));
+            }
+            return self.find_operator(graph).await;
         }
-        Ok(self.named(Some(name))?.ok().filter(|operator| operator.connection.cluster() == name))
+        Ok(self.named(Some(name)).await?.ok().filter(|operator| operator.connection.cluster() == name))
     }
 
     /// Returns the committed revision of the cluster in a file. None if nothing was committed, or the revision cannot be read now. A
     /// change of the cluster then reports the error.
-    pub(crate) fn committed(&self, file: &FileCluster) -> Result<Option<Committed>, Failure> {
-        let Some(operator) = self.of_file(file)? else { return Ok(None) };
-        let known = block_on(async { Ok(operator.last_known_graph().await) })?;
+    pub(crate) async fn committed(&self, file: &FileCluster) -> Result<Option<Committed>, Failure> {
+        let Some(operator) = self.of_file(file).await? else { return Ok(None) };
+        let known = operator.last_known_graph().await;
         Ok(known.map(|(revision, graph)| Committed { revision, graph }))
     }
 
     /// Returns the cluster's name: from `--cluster`, from the file, or of the only cluster on this machine.
-    pub(crate) fn name(&self, of_file: Option<String>) -> Result<String, Failure> {
+    pub(crate) async fn name(&self, of_file: Option<String>) -> Result<String, Failure> {
         match (&self.cluster, of_file) {
             (Some(named), Some(of_file)) if *named != of_file => Err(Failure::wrong_usage(
                 codes::WRONG_CLUSTER,
@@ -261,7 +247,7 @@ impl ClusterArgs {
             )),
             (Some(name), _) => Ok(name.clone()),
             (None, Some(name)) => Ok(name),
-            (None, None) => Ok(self.operator()?.connection.cluster().to_owned()),
+            (None, None) => Ok(self.operator().await?.connection.cluster().to_owned()),
         }
     }
 
@@ -275,9 +261,13 @@ impl ClusterArgs {
         self.via.as_deref()
     }
 
+    fn state_directory(&self) -> &Path {
+        self.state_dir.as_deref().unwrap_or_else(|| default_state_directory())
+    }
+
     /// Returns the clusters of this machine.
     pub(crate) fn clusters(&self) -> Clusters<'_> {
-        Clusters { directory: &self.state_dir, providers: &PROVIDERS }
+        Clusters { directory: self.state_directory(), providers: &PROVIDERS }
     }
 
     fn same(&self, of_file: &str) -> Result<(), Failure> {
@@ -291,38 +281,38 @@ impl ClusterArgs {
     }
 
     /// Returns the operator for the selected cluster, or for the only one.
-    pub(crate) fn operator(&self) -> Result<Operator, Failure> {
-        Ok(self.named(self.cluster.as_deref())??)
+    pub(crate) async fn operator(&self) -> Result<Operator, Failure> {
+        Ok(self.named(self.cluster.as_deref()).await??)
     }
 
     /// Returns the operator for the cluster `name`, or for the only one. The inner error explains why there is none.
-    fn named(&self, name: Option<&str>) -> Result<Result<Operator, OperatorError>, Failure> {
+    async fn named(&self, name: Option<&str>) -> Result<Result<Operator, OperatorError>, Failure> {
         if self.via.is_some()
-            && let Some(operator) = self.manager()?
+            && let Some(operator) = self.manager().await?
         {
             return Ok(Ok(operator));
         }
         match self.clusters().find(name) {
-            Ok(connection) => Ok(Ok(self.operator_of(connection))),
-            Err(error) if error.code == kit_system::codes::NO_CLUSTER => Ok(self.manager()?.ok_or(error)),
+            Ok(connection) => Ok(Ok(self.operator_of(connection).await)),
+            Err(error) if error.code == kit_system::codes::NO_CLUSTER => Ok(self.manager().await?.ok_or(error)),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Fails if this machine cannot run clusters on `provider`.
-    pub(crate) fn check_provider(&self, provider: &str) -> Result<(), Failure> {
+    pub(crate) async fn check_provider(&self, provider: &str) -> Result<(), Failure> {
         match self.clusters().check_provider(provider) {
             Ok(()) if kit_operator::is_simulated(provider) => self.check_no_via(),
             // Connect now: the committed revision is read through the manager.
-            Ok(()) => self.manager().map(|_| ()),
-            Err(_) if self.manager()?.is_some() => Ok(()),
+            Ok(()) => self.manager().await.map(|_| ()),
+            Err(_) if self.manager().await?.is_some() => Ok(()),
             Err(error) => Err(error.into()),
         }
     }
 
     /// Returns the operator that connects through a manager: the one in `--via`, or this machine if it is a manager.
-    pub(crate) fn manager(&self) -> Result<Option<Operator>, Failure> {
-        self.manager.observe(self.via.as_deref(), self.cluster.as_deref())
+    pub(crate) async fn manager(&self) -> Result<Option<Operator>, Failure> {
+        self.manager.chosen(self.via.as_deref(), self.cluster.as_deref(), self.state_directory()).await
     }
 
     fn check_no_via(&self) -> Result<(), Failure> {
@@ -332,24 +322,24 @@ impl ClusterArgs {
         })
     }
 
-    fn through_manager(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
+    async fn through_manager(&self, cluster: &Cluster) -> Result<Option<Operator>, Failure> {
         let provider = &cluster.provider.kind;
         if kit_operator::is_simulated(provider) {
             return self.check_no_via().map(|()| None);
         }
-        let Some(operator) = self.manager()? else { return Ok(None) };
-        let (there, name) = (operator.connection.cluster(), &cluster.name);
+        let Some(operator) = self.manager().await? else { return Ok(None) };
+        let (of_manager, name) = (operator.connection.cluster(), &cluster.name);
         // This machine may run the machines of one cluster and be a manager of another one.
-        let by_chance = self.via.is_none()
+        let is_unrelated_manager = self.via.is_none()
             && self.clusters().check_provider(provider).is_ok()
             && !Path::new(BOOT_DOCUMENT).exists();
-        if there != name && by_chance {
+        if of_manager != name && is_unrelated_manager {
             return Ok(None);
         }
-        if there != name {
+        if of_manager != name {
             return Err(Failure::wrong_usage(
                 codes::WRONG_CLUSTER,
-                format!("the file defines cluster {name}, but the manager belongs to cluster {there}"),
+                format!("the file defines cluster {name}, but the manager belongs to cluster {of_manager}"),
             ));
         }
         Ok(Some(operator))
@@ -391,8 +381,8 @@ impl ClusterArgs {
         if let Some(via) = self.via.as_ref().filter(|_| !command.contains("--via")) {
             command.push_str(&format!(" --via {via}"));
         }
-        if self.state_dir != default_state_directory() {
-            command.push_str(&format!(" --state-dir {}", quoted(&self.state_dir)));
+        if let Some(directory) = &self.state_dir {
+            command.push_str(&format!(" --state-dir {}", quoted(directory)));
         }
         let several = || self.clusters().find(None).is_err_and(|why| why.code == kit_system::codes::MANY_CLUSTERS);
         if !has_name && (self.cluster.is_some() || self.via.is_none() && several()) {
@@ -408,12 +398,12 @@ impl ClusterArgs {
 
     /// Fails if the simulated cloud already exists and has another pace.
     pub(crate) fn check_pace(&self, graph: &Graph, pace: u32) -> Result<(), Failure> {
-        Ok(kit_operator::check_pace(graph, &self.state_dir, pace)?)
+        Ok(kit_operator::check_pace(graph, self.state_directory(), pace)?)
     }
 
     /// Sets the pace of a simulated cloud that does not exist yet.
     pub(crate) fn set_pace(&self, graph: &Graph, pace: u32) -> Result<(), Failure> {
-        Ok(kit_operator::set_pace(graph, &self.state_dir, pace)?)
+        Ok(kit_operator::set_pace(graph, self.state_directory(), pace)?)
     }
 }
 
@@ -426,13 +416,13 @@ impl AnyCluster {
 
     /// Returns the operator for the cluster. The file only identifies the cluster: other errors in it do not matter, and only the
     /// parameters that the name depends on are needed.
-    pub(crate) fn operator(&self, console: &mut Console) -> Result<Operator, Failure> {
-        let Some(file) = self.input() else { return self.cluster_args.operator() };
+    pub(crate) async fn operator(&self, console: &mut Console) -> Result<Operator, Failure> {
+        let Some(file) = self.input() else { return self.cluster_args.operator().await };
         let cluster = file.cluster(&self.cluster_args, console)?;
         if let Some(name) = &cluster.name {
             self.cluster_args.same(name)?;
         }
-        if let Some(operator) = self.cluster_args.of_file(&cluster)? {
+        if let Some(operator) = self.cluster_args.of_file(&cluster).await? {
             return Ok(operator);
         }
         Err(match self.cluster_args.cluster.as_ref().or(cluster.name.as_ref()) {
@@ -463,8 +453,8 @@ impl AnyCluster {
     }
 
     /// Returns the revision of the file, or none if it does not compile. Prints no errors.
-    pub(crate) fn of_file(&self) -> Option<Revision> {
-        Revision::of(&self.input()?.for_cluster_quietly(&self.cluster_args)?.graph).ok()
+    pub(crate) async fn of_file(&self) -> Option<Revision> {
+        Revision::of(&self.input()?.for_cluster_quietly(&self.cluster_args).await?.graph).ok()
     }
 
     /// Returns the file with its inputs. None if no file was given.
@@ -473,12 +463,12 @@ impl AnyCluster {
     }
 
     /// Returns the committed revision of the cluster, or else that of the file.
-    pub(crate) fn desired_revision(
+    pub(crate) async fn desired_revision(
         &self,
         operator: &Operator,
         console: &mut Console,
     ) -> Result<DesiredRevision, Failure> {
-        if let Some((_, graph)) = block_on(async { Ok(operator.last_known_graph().await) })? {
+        if let Some((_, graph)) = operator.last_known_graph().await {
             return Ok(DesiredRevision { revision: Revision::of(&graph)?, graph, is_committed: true });
         }
         let Some(file) = self.input() else {
@@ -486,13 +476,13 @@ impl AnyCluster {
             return Err(Failure::new(Code(kit_system::codes::NO_CLUSTER), why)
                 .with_help("add the cluster's file to the command"));
         };
-        let graph = file.for_cluster(&self.cluster_args, &RefreshArgs::default(), console)?.graph;
+        let graph = file.for_cluster(&self.cluster_args, &RefreshArgs::default(), console).await?.graph;
         Ok(DesiredRevision { revision: Revision::of(&graph)?, graph, is_committed: false })
     }
 
     /// Registers the cluster on this machine, as `kitc apply` does.
-    pub(crate) fn remember(&self, desired_revision: &DesiredRevision) -> Result<(), Failure> {
-        self.cluster_args.create_operator(&desired_revision.graph).map(|_| ())
+    pub(crate) async fn remember(&self, desired_revision: &DesiredRevision) -> Result<(), Failure> {
+        self.cluster_args.create_operator(&desired_revision.graph).await.map(drop)
     }
 }
 
@@ -517,27 +507,4 @@ pub(crate) fn instead_of_file(failure: Failure, argument: Option<&str>) -> Failu
         }
         _ => failure,
     }
-}
-
-impl From<OperatorError> for Failure {
-    fn from(error: OperatorError) -> Failure {
-        let mut coded = CodedFailure::new(Code(error.code), error.message);
-        coded.causes = error.causes;
-        let failure = Failure::Coded(coded);
-        match error.help {
-            Some(help) => failure.with_help(help),
-            None => failure,
-        }
-    }
-}
-
-/// Runs `work` on this thread until it ends.
-pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-        Failure::new(Code(kit_system::codes::STATE_UNREADABLE), format!("cannot start the event loop: {error}"))
-    })?;
-    let done = runtime.block_on(work);
-    // Do not wait for calls that hang.
-    runtime.shutdown_background();
-    done
 }

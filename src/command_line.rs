@@ -1,13 +1,16 @@
 //! Command-line definition: global options, subcommands and the top-level help.
 
+mod deferred;
+
 use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use crate::console::Color;
-use crate::deferred::Deferred;
+use crate::command_line::deferred::Deferred;
+use crate::commands;
 use crate::exit::Exit;
+use crate::output::console::Color;
 
 /// Define a Docker Swarm cluster in one typed file; Kit creates it and keeps it healthy
 #[derive(Debug, Parser)]
@@ -41,135 +44,141 @@ pub(crate) struct CommandLine {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Create a cluster file from a template
-    Init(Deferred<crate::init::Init>),
+    Init(Deferred<commands::init::Init>),
 
     /// Find all errors in a file, without a network
-    Check(Deferred<crate::check::Check>),
+    Check(Deferred<commands::check::Check>),
 
     /// Format files
-    Fmt(Deferred<crate::fmt::Fmt>),
+    Fmt(Deferred<commands::fmt::Fmt>),
 
     /// Run the tests in files
-    Test(Deferred<crate::test::Test>),
+    Test(Deferred<commands::test::Test>),
 
     /// Fetch and pin the remote modules that a file uses
-    Lock(Deferred<crate::lock::Lock>),
+    Lock(Deferred<commands::lock::Lock>),
 
-    /// Take over a running Swarm, adopt EC2 resources, or convert an InfraKit document
-    Import(Deferred<crate::import::Import>),
+    /// Take over a running Swarm, or convert an InfraKit document
+    Import(Deferred<commands::import::Import>),
 
-    /// Print the resource graph of a file as JSON
-    Compile(Deferred<crate::compile::Compile>),
+    /// Print the resource graph of a file as JSON, or draw it
+    Compile(Deferred<commands::compile::Compile>),
 
     /// Query data sources, set values for a cluster, or write a snapshot
-    Metadata(Deferred<crate::metadata::Metadata>),
+    Metadata(Deferred<commands::metadata::Metadata>),
 
     /// Write an HTML reference from the `##` comments in files
-    Doc(Deferred<crate::doc::Doc>),
+    Doc(Deferred<commands::doc::Doc>),
 
-    /// Export a cluster as a template for another tool
-    Export(Deferred<crate::export::Export>),
+    /// Print IAM policies, adopt EC2 resources, or export a CloudFormation template
+    Aws(Deferred<commands::aws::Aws>),
 
-    /// Print the IAM policies that a cluster on EC2 needs, or create its managers' role
-    Iam(Deferred<crate::iam::Iam>),
+    /// The former name of `kitc aws export`
+    #[command(hide = true)]
+    Export(Deferred<commands::aws::export::Export>),
 
-    /// Draw the resource graph of a file
-    Graph(Deferred<crate::graph::Draw>),
+    /// The former name of `kitc aws iam`
+    #[command(hide = true)]
+    Iam(Deferred<commands::aws::iam::Iam>),
+
+    /// The former name of `kitc compile --draw`
+    #[command(hide = true)]
+    Graph(Deferred<commands::graph::Draw>),
 
     /// Show the changes that applying a file would make
-    Plan(Deferred<crate::plan::Plan>),
+    Plan(Deferred<commands::plan::Plan>),
 
     /// Create or change a cluster and wait until it is up to date
-    Apply(Deferred<crate::apply::Apply>),
+    Apply(Deferred<commands::apply::Apply>),
 
     /// Change a running cluster without waiting
-    Commit(Deferred<crate::commit::Commit>),
+    Commit(Deferred<commands::commit::Commit>),
 
     /// Commit an earlier revision again
-    Rollback(Deferred<crate::rollback::Rollback>),
+    Rollback(Deferred<commands::rollback::Rollback>),
 
     /// Pause changes and repairs until `kitc resume`
-    Pause(Deferred<crate::pause::Pause>),
+    Pause(Deferred<commands::pause::Pause>),
 
     /// End a pause, or retry after repeated failures
-    Resume(Deferred<crate::resume::Resume>),
+    Resume(Deferred<commands::resume::Resume>),
 
     /// Change the number of machines in a group
-    Scale(Deferred<crate::scale::Scale>),
+    Scale(Deferred<commands::scale::Scale>),
 
     /// Move the tasks of a node to other nodes, and give it no new ones
-    Drain(Deferred<crate::drain::Drain>),
+    Drain(Deferred<commands::drain::Drain>),
 
     /// Spread the tasks of services evenly over the nodes again
-    Rebalance(Deferred<crate::rebalance::Rebalance>),
+    Rebalance(Deferred<commands::rebalance::Rebalance>),
 
     /// Open a shell on a machine, or run a command there
-    Ssh(Deferred<crate::ssh::Ssh>),
+    Ssh(Deferred<commands::ssh::Ssh>),
 
     /// Show the logs of Kit, Docker and the setup on a machine
-    Logs(Deferred<crate::ssh::Logs>),
+    Logs(Deferred<commands::ssh::Logs>),
 
     /// Print the running machines as a dynamic inventory for Ansible
-    Inventory(Deferred<crate::inventory::Inventory>),
+    #[command(hide = true)]
+    Inventory(Deferred<commands::inventory::Inventory>),
 
     /// Replace a machine, although it is up to date
-    Replace(Deferred<crate::replace::Replace>),
+    Replace(Deferred<commands::replace::Replace>),
 
     /// Restore a member's volume from a snapshot
-    Restore(Deferred<crate::restore::Restore>),
+    Restore(Deferred<commands::restore::Restore>),
 
     /// Recover a cluster that has lost its quorum
-    Recover(Deferred<crate::recover::Recover>),
+    Recover(Deferred<commands::recover::Recover>),
 
     /// Destroy a cluster; volumes are kept unless you list them
-    Destroy(Deferred<crate::destroy::Destroy>),
+    Destroy(Deferred<commands::destroy::Destroy>),
 
     /// Remove Kit from the hosts of a cluster; the Swarm keeps running
-    Release(Deferred<crate::release::Release>),
+    Release(Deferred<commands::release::Release>),
 
     /// Install this version of kitc on all managers, one at a time
-    Upgrade(Deferred<crate::upgrade::Upgrade>),
+    Upgrade(Deferred<commands::upgrade::Upgrade>),
 
     /// Show the health of a cluster, its problems and its nodes
-    Status(Deferred<crate::status::Status>),
+    Status(Deferred<commands::status::Status>),
 
     /// List the revisions of a cluster and their changes
-    History(Deferred<crate::history::History>),
+    History(Deferred<commands::history::History>),
 
     /// Show the events of a cluster's controllers
-    Events(Deferred<crate::events::Events>),
+    Events(Deferred<commands::events::Events>),
 
-    /// Inject faults into a simulated cluster, or show its actual state
-    Sim(Deferred<crate::sim::Sim>),
+    /// The former name of `kitc simulate kill`, `kitc simulate status` and the others
+    #[command(hide = true)]
+    Sim(Deferred<commands::sim::Sim>),
 
-    /// Simulate a cluster and its faults in virtual time
-    Simulate(Deferred<crate::simulate::Simulate>),
+    /// Simulate a cluster in virtual time, or inject faults into a running simulated one
+    Simulate(Deferred<commands::simulate::SimulateOrInject>),
 
     /// Explain an error code or an invariant, or show where a value in a file comes from
-    Explain(Deferred<crate::explain::Explain>),
+    Explain(Deferred<commands::explain::Explain>),
 
     /// Boot a machine of a cluster; machines run this themselves
-    Boot(Deferred<crate::boot::Boot>),
+    #[command(hide = true)]
+    Boot(Deferred<commands::boot::Boot>),
 
     /// Answer requests on a host; Kit runs this itself over SSH
-    Host(Deferred<crate::boot::Host>),
+    #[command(hide = true)]
+    Host(Deferred<commands::boot::Host>),
 
     /// Run the language server; editors start it themselves
-    Lsp(Deferred<crate::lsp::Lsp>),
+    #[command(hide = true)]
+    Lsp(Deferred<commands::lsp::Lsp>),
 
     /// Print shell completions
-    Completions(Deferred<crate::completions::Completions>),
+    #[command(hide = true)]
+    Completions(Deferred<commands::completions::Completions>),
 }
 
 /// Subcommands by topic, in the order of the help. A test checks that none is missing.
 const GROUPS: &[(&str, &[&str])] = &[
-    (
-        "Files",
-        &[
-            "init", "check", "fmt", "test", "lock", "import", "compile", "graph", "iam", "export", "metadata", "doc",
-            "explain",
-        ],
-    ),
+    ("Files", &["init", "check", "fmt", "test", "lock", "import", "compile", "metadata", "doc", "explain"]),
     (
         "Clusters",
         &[
@@ -178,9 +187,8 @@ const GROUPS: &[(&str, &[&str])] = &[
         ],
     ),
     ("Machines", &["drain", "rebalance", "replace", "restore", "ssh", "logs"]),
-    ("Status", &["status", "history", "events", "inventory"]),
-    ("Simulation", &["simulate", "sim"]),
-    ("Other", &["boot", "host", "lsp", "completions"]),
+    ("Status", &["status", "history", "events"]),
+    ("Providers", &["simulate", "aws"]),
 ];
 
 const EXAMPLES: &str = "\
@@ -190,6 +198,8 @@ Examples:
   kitc apply cluster.kit                            create or change the cluster
   kitc simulate cluster.kit --kill leader@60s       simulate the loss of a machine
   kitc explain KIT5001                              explain an error code
+
+Other programs run `kitc lsp` (editors), `kitc inventory` (Ansible) and `kitc completions` (shells).
 
 Exit codes: 0 success, 1 a problem in the input or the cluster, 2 wrong usage,
 3 changes pending (plan --exit-code), 70 a bug in kitc.
@@ -226,7 +236,7 @@ pub(crate) fn parse(arguments: impl IntoIterator<Item = OsString>) -> Result<Com
         // A closed pipe is not an error.
         let _ = error.print();
         match error.kind() {
-            ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Exit::Fine,
+            ErrorKind::DisplayHelp | ErrorKind::DisplayVersion => Exit::Success,
             _ => Exit::WrongUsage,
         }
     })
@@ -245,9 +255,13 @@ mod tests {
     fn help_shows_each_command_once() {
         let command = CommandLine::command();
         for verb in command.get_subcommands() {
-            let shown = GROUPS.iter().flat_map(|(_, verbs)| *verbs).filter(|name| **name == verb.get_name()).count();
-            assert_eq!(shown, 1, "`{}` occurs {shown} times in GROUPS", verb.get_name());
+            let count = GROUPS.iter().flat_map(|(_, verbs)| *verbs).filter(|name| **name == verb.get_name()).count();
+            assert_eq!(count, usize::from(!verb.is_hide_set()), "`{}` occurs {count} times in GROUPS", verb.get_name());
             assert!(verb.get_about().is_some(), "`{}` has no help text", verb.get_name());
         }
+        assert!(
+            GROUPS.iter().map(|(_, verbs)| verbs.len()).sum::<usize>() <= 32,
+            "a new command must replace another one"
+        );
     }
 }

@@ -6,8 +6,7 @@ use std::process::ExitCode;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Exit {
-    /// Success.
-    Fine = 0,
+    Success = 0,
     /// The input or the cluster has a problem, which was reported.
     Problem = 1,
     /// Invalid command line.

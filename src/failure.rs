@@ -1,6 +1,7 @@
 //! Errors of a command that have no position in a file.
 
 use kit_lang::Code;
+use kit_system::OperatorError;
 
 use crate::codes;
 use crate::exit::Exit;
@@ -69,7 +70,7 @@ impl Failure {
         match self {
             Failure::Coded(failure) => failure.exit,
             Failure::Reported => Exit::Problem,
-            Failure::OutputClosed => Exit::Fine,
+            Failure::OutputClosed => Exit::Success,
         }
     }
 }
@@ -81,5 +82,17 @@ impl From<std::io::Error> for Failure {
             return Failure::OutputClosed;
         }
         Failure::new(codes::OUTPUT_FAILED, format!("standard output cannot be written: {error}"))
+    }
+}
+
+impl From<OperatorError> for Failure {
+    fn from(error: OperatorError) -> Failure {
+        let mut coded = CodedFailure::new(Code(error.code), error.message);
+        coded.causes = error.causes;
+        let failure = Failure::Coded(coded);
+        match error.help {
+            Some(help) => failure.with_help(help),
+            None => failure,
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::codes;
 use crate::failure::Failure;
-use crate::printable::printable;
+use crate::output::printable::printable;
 
 /// Path for standard input.
 pub(crate) const STANDARD_INPUT: &str = "-";
@@ -43,7 +43,7 @@ pub(crate) fn write_new(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
         Ok(())
     };
     write().map_err(|error| match error.kind() {
-        io::ErrorKind::AlreadyExists => crate::init::exists(path),
+        io::ErrorKind::AlreadyExists => exists(path),
         _ => Failure::new(codes::NOT_WRITTEN, format!("`{}` cannot be written: {error}", display_path(path))),
     })
 }
@@ -78,4 +78,10 @@ fn new_file_permissions() -> io::Result<fs::Permissions> {
     let mask = rustix::process::umask(rustix::fs::Mode::empty());
     rustix::process::umask(mask);
     Ok(fs::Permissions::from_mode(0o666 & !mask.bits()))
+}
+
+/// Returns the error for a file that already exists.
+pub(crate) fn exists(file: &std::path::Path) -> Failure {
+    Failure::new(codes::FILE_EXISTS, format!("`{}` already exists and was not changed", display_path(file)))
+        .with_help("choose another name: kitc init other.kit")
 }

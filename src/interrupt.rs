@@ -18,6 +18,14 @@ pub(crate) async fn received() {
     }
 }
 
+/// Runs `work` until it ends, or fails at SIGINT or SIGTERM.
+pub(crate) async fn or_fail<T>(work: impl Future<Output = T>) -> Result<T, Failure> {
+    tokio::select! {
+        result = work => Ok(result),
+        () = received() => Err(failure()),
+    }
+}
+
 /// Returns the error of an interrupted command.
 pub(crate) fn failure() -> Failure {
     Failure::new(Code(kit_system::codes::NOT_CONVERGED), "interrupted; operations that have started are recorded")

@@ -46,7 +46,7 @@ impl Cluster {
         // A controller without a copy of the cluster state cannot recover the quorum, so all must have read it.
         let begun = Instant::now();
         for member in ["managers.m1", "managers.m2", "managers.m3"] {
-            while !cluster.path(".kit/sim/demo/members").join(member).join("head.json").exists() {
+            while !cluster.path(".kit/clusters/demo/members").join(member).join("head.json").exists() {
                 assert!(begun.elapsed() < TIMEOUT, "the controller of {member} reads no cluster state");
                 sleep(Duration::from_millis(50));
             }
@@ -56,7 +56,7 @@ impl Cluster {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
+        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
         command
     }
 
@@ -177,9 +177,9 @@ fn copied_with(from: &Path, to: &Path, find: &str, replace: &str) {
 #[test]
 fn ip_conflict_is_reported_without_a_controller() {
     let cluster = Cluster::applied();
-    cluster.ok(&["sim", "kill", "managers.m2"]);
+    cluster.ok(&["simulate", "kill", "managers.m2"]);
     cluster.until("the IP in use by an unmanaged machine", |_| {
-        cluster.run(&["sim", "unmanaged-resource", "managers.m2"]);
+        cluster.run(&["simulate", "unmanaged-resource", "managers.m2"]);
         let printed = String::from_utf8_lossy(&cluster.run(&["status"]).stdout).into_owned();
         printed.contains("Action required: managers.m2: IP address is in use by") && printed.contains("[KIT7022]")
     });
@@ -187,7 +187,7 @@ fn ip_conflict_is_reported_without_a_controller() {
 
 /// Changes what the simulated cloud has stored about a member: in `machines`, or in the Swarm's `entries`.
 fn edit_cloud(cluster: &Cluster, list: &str, address: &str, edit: impl Fn(&mut Value)) {
-    let path = cluster.path(".kit/sim/demo/cloud.json");
+    let path = cluster.path(".kit/clusters/demo/cloud.json");
     let mut file: Value = serde_json::from_slice(&std::fs::read(&path).expect("the cloud")).expect("JSON");
     let records = file.pointer_mut(list).and_then(Value::as_object_mut).expect("a list of the cloud");
     let is_of_member = |record: &&mut Value| record["address"] == address || record["marks"]["address"] == address;
@@ -229,7 +229,7 @@ fn leader_repair_survives_controller_crashes() {
     let before = cluster.converged();
     let leader = cluster.leader();
     let former = member(&before, &leader)["machines"][0]["id"].clone();
-    cluster.ok(&["sim", "kill", "leader"]);
+    cluster.ok(&["simulate", "kill", "leader"]);
     // Restarts the controllers at irregular intervals, from the loss of the leader over the election to the repair.
     for pause_ms in [700, 330, 210, 170, 130, 290, 90, 410, 50, 370] {
         sleep(Duration::from_millis(pause_ms));
@@ -242,7 +242,7 @@ fn leader_repair_survives_controller_crashes() {
     assert_eq!(pairing(&after), pairing(&before), "IP and volume never change");
     assert_single(&after);
     // Only the leader's controller acts, so exactly one machine was created.
-    let truth = cluster.ok(&["sim", "status", "--all"]);
+    let truth = cluster.ok(&["simulate", "status", "--all"]);
     let made = truth.lines().filter(|line| line.starts_with(&leader) && line.contains(" i-")).count();
     assert_eq!(made, 3, "one line each for the old machine, the new one and the volume: {truth}");
 }
@@ -251,7 +251,7 @@ fn leader_repair_survives_controller_crashes() {
 fn recovery_from_loss_of_two_and_three_managers() {
     let cluster = Cluster::watched();
     let before = cluster.converged();
-    cluster.ok(&["sim", "kill", "managers.m1", "managers.m2"]);
+    cluster.ok(&["simulate", "kill", "managers.m1", "managers.m2"]);
     let lost = cluster.until("loss of the quorum", |status| status["unreachable"].is_string());
     assert_eq!(lost["converged"], false);
     // In one of ten cases, the simulated cloud leaves both volumes attached to the lost machines. Automatic recovery
@@ -269,7 +269,7 @@ fn recovery_from_loss_of_two_and_three_managers() {
     assert_single(&rescued);
     assert_eq!(cluster.refused(&["recover", FILE, "--yes"]), "KIT8012", "managers run");
 
-    cluster.ok(&["sim", "kill", "managers.m1", "managers.m2", "managers.m3"]);
+    cluster.ok(&["simulate", "kill", "managers.m1", "managers.m2", "managers.m3"]);
     cluster.until("loss of all", |status| {
         members(status, "managers").all(|member| member["machines"] == Value::from(Vec::<Value>::new()))
     });
@@ -303,7 +303,7 @@ fn commit_scale_update_pause_and_rollback() {
         .until("six machines again", |status| status["converged"] == true && members(status, "workers").count() == 3);
 
     cluster.ok(&["pause", "--reason", "moving racks"]);
-    cluster.ok(&["sim", "kill", "workers.2"]);
+    cluster.ok(&["simulate", "kill", "workers.2"]);
     sleep(Duration::from_secs(2));
     let paused = cluster.status();
     assert!(paused["paused"].as_str().is_some_and(|why| why.starts_with("moving racks (")), "who paused it: {paused}");
@@ -455,9 +455,9 @@ fn plan_changes_nothing_and_destroy_deletes_selection() {
 
     let mut cluster = Cluster::applied();
     assert_eq!(cluster.run(&["plan", FILE, "--exit-code"]).status.code(), Some(0), "the plan is empty");
-    let cluster_state = std::fs::read(cluster.path(".kit/sim/demo/cloud.json")).expect("the cloud");
+    let cluster_state = std::fs::read(cluster.path(".kit/clusters/demo/cloud.json")).expect("the cloud");
     cluster.ok(&["plan", FILE, "--set", "size=9"]);
-    let cloud = std::fs::read(cluster.path(".kit/sim/demo/cloud.json")).expect("the cloud");
+    let cloud = std::fs::read(cluster.path(".kit/clusters/demo/cloud.json")).expect("the cloud");
     assert_eq!(cluster_state.len(), cloud.len(), "a plan changes nothing");
 
     cluster.start_controllers();
@@ -470,7 +470,7 @@ fn plan_changes_nothing_and_destroy_deletes_selection() {
     assert_eq!(cluster.status()["destroying"], false, "nothing is deleted before the confirmation");
     assert_eq!(cluster.refused(&["destroy", FILE, "--name", "demo", "--volumes", "vol-none"]), "KIT8011");
     cluster.ok(&["destroy", FILE, "--name", "demo", "--volumes", &volumes[0].2]);
-    let left = cluster.ok(&["sim", "status"]);
+    let left = cluster.ok(&["simulate", "status"]);
     assert!(!left.contains(&volumes[0].2) && left.contains(&volumes[1].2), "only the named volume goes: {left}");
     cluster.ok(&["destroy", FILE, "--name", "demo", "--volumes", &format!("{},{}", volumes[1].2, volumes[2].2)]);
     // The name is free again, and the new cluster has new volumes.
@@ -521,7 +521,7 @@ fn watch_repairs_after_convergence() {
     );
     cluster.controllers.push(("all".to_owned(), watch));
     let before = cluster.converged();
-    cluster.ok(&["sim", "kill", "leader"]);
+    cluster.ok(&["simulate", "kill", "leader"]);
     let after =
         cluster.until("healing", |status| status["converged"] == true && status["members"] != before["members"]);
     assert_eq!(pairing(&after), pairing(&before));
@@ -629,7 +629,7 @@ fn shrink_then_grow_rejoins_managers() {
     cluster.until("one manager", |status| is_sized(status, 1));
     cluster.ok(&["rollback", "--yes"]);
     // Workers are repaired while managers join.
-    cluster.ok(&["sim", "kill", "workers.1"]);
+    cluster.ok(&["simulate", "kill", "workers.1"]);
     let after = cluster.until("three managers again", |status| is_sized(status, 3));
     assert_eq!(pairing(&after), pairing(&before), "IP and volume never change");
     assert_eq!(node_ids(&after)[0], node_ids(&before)[0]);
@@ -649,7 +649,7 @@ fn watch_survives_machine_loss_and_commit() {
         let members = status["members"].as_array().map(Vec::as_slice).unwrap_or_default();
         members.iter().any(|member| member["address"] == "managers.m2" && machines(member) > 0)
     });
-    cluster.ok(&["sim", "kill", "managers.m1"]);
+    cluster.ok(&["simulate", "kill", "managers.m1"]);
     cluster.until("a leader", |status| status["leader"].is_string());
     cluster.ok(&["commit", "resizable.kit", "--yes", "--set", "managers_count=5"]);
     assert_single(&cluster.until("five managers", |status| is_sized(status, 5)));
@@ -662,7 +662,7 @@ fn destroy_lists_unused_volumes_and_needs_full_list() {
     let cluster = Cluster::applied();
     let status = cluster.status();
     let volumes = pairing(&status);
-    let (directory, providers) = (&cluster.path(".kit/sim"), &Registry { providers: &[], left_out: &[] });
+    let (directory, providers) = (&cluster.path(".kit/clusters"), &Registry { providers: &[], left_out: &[] });
     let cloud = Clusters { directory, providers }.find_simulated(None).expect("the cloud");
     let call = Call {
         id: CallId(1),
@@ -703,7 +703,7 @@ fn status_reports_elections_and_a_missing_controller() {
     assert!(resumed.status.success() && String::from_utf8_lossy(&resumed.stderr).contains("controller not running"));
     // Without a controller the state after the election stays as it is.
     let leader = cluster.leader();
-    cluster.ok(&["sim", "kill", "leader"]);
+    cluster.ok(&["simulate", "kill", "leader"]);
     let election = cluster.status();
     assert!(election["unreachable"].is_string(), "the election takes longer than a status request: {election:#}");
     for member in election["members"].as_array().expect("a list") {
@@ -738,23 +738,23 @@ fn typos_change_nothing_and_get_suggestions() {
         assert_eq!(output.status.code(), Some(1), "{arguments:?}");
         String::from_utf8_lossy(&output.stderr).into_owned()
     };
-    assert!(error_of(&["sim", "kill", "manager.m1"]).contains("did you mean managers.m1?"));
-    assert!(error_of(&["sim", "kill", "managers.m1", "leadr"]).contains("did you mean leader?"));
-    let group = error_of(&["sim", "kill", "managers"]);
+    assert!(error_of(&["simulate", "kill", "manager.m1"]).contains("did you mean managers.m1?"));
+    assert!(error_of(&["simulate", "kill", "managers.m1", "leadr"]).contains("did you mean leader?"));
+    let group = error_of(&["simulate", "kill", "managers"]);
     assert!(group.contains("is a group") && group.contains("managers.m1 managers.m2 managers.m3"), "{group}");
     for verb in ["resume", "rollback"] {
         assert!(error_of(&[verb, FILE]).contains("add --cluster NAME"), "{verb}");
     }
     assert!(error_of(&["apply", FILE, "--pace", "5"]).contains("KIT8019"), "the error comes before the confirmation");
     assert_eq!(cluster.status()["converged"], true, "no machine was killed");
-    cluster.ok(&["sim", "kill", "workers.1"]);
+    cluster.ok(&["simulate", "kill", "workers.1"]);
     let begun = Instant::now();
     // The machine shuts down first.
-    while !cluster.ok(&["sim", "status"]).contains("1 terminated machines (shown with --all)") {
+    while !cluster.ok(&["simulate", "status"]).contains("1 terminated machines (shown with --all)") {
         assert!(begun.elapsed() < TIMEOUT, "terminated machines are listed only with --all");
         sleep(Duration::from_millis(100));
     }
-    assert!(!cluster.ok(&["sim", "status", "--all"]).contains("--all"));
+    assert!(!cluster.ok(&["simulate", "status", "--all"]).contains("--all"));
 }
 
 /// A lost volume is replaced only after the operator's confirmation, and an existing one is kept despite it.
@@ -777,7 +777,7 @@ fn lost_volume_needs_confirmation() {
     let before = cluster.converged();
     let volume = |status: &Value, address: &str| member(status, address)["volume"]["id"].clone();
 
-    cluster.ok(&["sim", "lose-volume", "store.s1"]);
+    cluster.ok(&["simulate", "lose-volume", "store.s1"]);
     cluster.until("question", |status| member(status, "store.s1")["conditions"].to_string().contains("KIT7020"));
     assert_eq!(cluster.run(&["status"]).status.code(), Some(1), "an action is required");
     cluster.ok(&["resume", "--replace-volume", "store.s1"]);
@@ -788,7 +788,7 @@ fn lost_volume_needs_confirmation() {
     cluster.ok(&["resume", "--replace-volume", "store.s2"]);
     // Longer than the leader's controller waits between reconciliations.
     sleep(Duration::from_secs(3));
-    cluster.ok(&["sim", "kill", "store.s2"]);
+    cluster.ok(&["simulate", "kill", "store.s2"]);
     let machines = |status: &Value| member(status, "store.s2")["machines"].clone();
     let healed = cluster.until("repair", |status| status["converged"] == true && machines(status) != machines(&before));
     assert_eq!(volume(&healed, "store.s2"), volume(&before, "store.s2"));
@@ -822,7 +822,7 @@ fn volume_is_restored_from_a_snapshot_or_a_retired_volume() {
     };
     let restored = cluster.until("restored volume", is_new(volume(&before)));
 
-    cluster.ok(&["sim", "lose-volume", "db.a"]);
+    cluster.ok(&["simulate", "lose-volume", "db.a"]);
     cluster.until("question", |status| member(status, "db.a")["conditions"].to_string().contains("KIT7020"));
     cluster.ok(&["restore", "db.a", "--yes"]);
     cluster.until("restored volume", is_new(volume(&restored)));
@@ -996,10 +996,10 @@ fn changes_that_cannot_work_are_refused_with_advice() {
 #[test]
 fn damaged_revision_is_reported_and_stored_again() {
     let cluster = Cluster::applied();
-    let cloud = cluster.path(".kit/sim/demo/cloud.json");
+    let cloud = cluster.path(".kit/clusters/demo/cloud.json");
     copied_with(&cloud, &cloud, r#"\"version\":1,"#, r#"\"version\":1"#);
     for cache in ["operator", "members"] {
-        std::fs::remove_dir_all(cluster.path(".kit/sim/demo").join(cache)).expect("a cache");
+        std::fs::remove_dir_all(cluster.path(".kit/clusters/demo").join(cache)).expect("a cache");
     }
     let error = error_of(&cluster, &["plan", FILE, "--set", "size=5"]);
     assert!(error.contains("KIT8017") && error.contains("is damaged"), "{error}");
@@ -1011,11 +1011,11 @@ fn damaged_revision_is_reported_and_stored_again() {
 fn recover_ends_if_docker_fails_on_most_managers() {
     let cluster = Cluster::applied();
     assert_eq!(cluster.refused(&["recover"]), "KIT8012", "no prompt for a cluster that needs no recovery");
-    cluster.ok(&["sim", "fail-docker", "managers.m1", "managers.m2"]);
+    cluster.ok(&["simulate", "fail-docker", "managers.m1", "managers.m2"]);
     cluster.until("loss of the quorum", |status| status["unreachable"].is_string());
     let error = error_of(&cluster, &["recover", "--yes"]);
     assert!(error.contains("Docker on managers.m2 does not answer"), "{error}");
-    assert!(error.contains("`kitc sim start-docker managers.m1 managers.m2`"), "{error}");
+    assert!(error.contains("`kitc simulate start-docker managers.m1 managers.m2`"), "{error}");
 }
 
 #[test]
@@ -1023,11 +1023,11 @@ fn change_that_an_older_controller_cannot_read_is_refused() {
     let cluster = Cluster::applied();
     let pretend_format_of = |member: &str, format: u32| {
         // Only the leader is certain to have written a status.
-        let of_leader = std::fs::read_to_string(cluster.path(".kit/sim/demo/members/managers.m1/status.json"));
+        let of_leader = std::fs::read_to_string(cluster.path(".kit/clusters/demo/members/managers.m1/status.json"));
         let text = of_leader.expect("a status").replace("managers.m1", member);
         let mut status: Value = serde_json::from_str(&text).expect("JSON");
         (status["state_format"], status["process"]) = (format.into(), std::process::id().into());
-        let directory = cluster.path(".kit/sim/demo/members").join(member);
+        let directory = cluster.path(".kit/clusters/demo/members").join(member);
         std::fs::create_dir_all(&directory).expect("a directory");
         std::fs::write(directory.join("status.json"), status.to_string()).expect("written");
     };

@@ -77,7 +77,7 @@ const PURE: &[&str] = &["kit-lang", "kit-graph", "kit-compiler", "kit-model", "k
 
 /// The same for modules. Their tests may read files.
 const PURE_MODULES: &[&str] =
-    &["src/import/infrakit", "runtime/providers/aws/src/userdata", "runtime/providers/aws/src/userdata.rs"];
+    &["src/commands/import/infrakit", "runtime/providers/aws/src/userdata", "runtime/providers/aws/src/userdata.rs"];
 
 /// Paths that no pure module may use.
 const IMPURE_PATHS: &[&str] = &[
@@ -117,7 +117,7 @@ const BELONGS_TO: &[(&str, &[&str])] = &[
 ];
 
 /// Files that may use these paths.
-const PATHS: &[(&str, &[&str])] = &[("pest::", &["lang/src/parse.rs"]), ("miette::", &["src/render.rs"])];
+const PATHS: &[(&str, &[&str])] = &[("pest::", &["lang/src/parse.rs"]), ("miette::", &["src/output/render.rs"])];
 
 /// Crates that call C code, which is unsafe. They are not part of `kitc`.
 const CALLS_C: &[&str] = &["tree-sitter-kit"];

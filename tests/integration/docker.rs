@@ -76,7 +76,7 @@ impl Cluster {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
+        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
         command.env("KIT_PARAM_NAME", &self.name);
         command
     }
@@ -248,7 +248,7 @@ fn missing_engine_is_reported_before_changes() {
         .expect("written");
     for verb in ["plan", "apply", "status"] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args([verb, "cluster.kit"]).current_dir(directory.path()).env_remove("KIT_SIM_DIR");
+        command.args([verb, "cluster.kit"]).current_dir(directory.path()).env_remove("KIT_STATE_DIR");
         let output = command.stdin(Stdio::null()).output().expect("kitc starts");
         let printed = String::from_utf8_lossy(&output.stderr).into_owned();
         assert_eq!(output.status.code(), Some(1), "{printed}");

@@ -10,7 +10,7 @@ fn run(page: &str, kind: &str, variables: &[(&str, String)]) {
     let path = format!("{kitc}:{}", std::env::var("PATH").unwrap_or_default());
     let mut command = Command::new(format!("{root}/tests/docs-run"));
     command.args([&format!("{root}/{page}"), kind]).env("PATH", path).envs(variables.iter().cloned());
-    let output = command.env_remove("KIT_SIM_DIR").output().expect("bash");
+    let output = command.env_remove("KIT_STATE_DIR").output().expect("bash");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 

@@ -54,7 +54,7 @@ impl Account {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
+        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
         command.env("KIT_PARAM_NAME", &self.name).env("KIT_PARAM_SSH_KEY", &self.name);
         // The machines do not exist, so no login may leave this computer.
         command.env("KIT_PARAM_ADMINS", "203.0.113.0/24").env("KIT_SSH", "false");

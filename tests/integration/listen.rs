@@ -59,7 +59,7 @@ impl Cluster {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
+        command.args(arguments).current_dir(self.directory.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
         command
     }
 

@@ -24,7 +24,7 @@ impl Workspace {
     /// Runs a command that fails. Returns its error output, and the arguments of all runs of `ssh`.
     fn run(&self, arguments: &[&str]) -> (String, String) {
         let mut kitc = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        kitc.args(arguments).current_dir(&self.0).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
+        kitc.args(arguments).current_dir(&self.0).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
         let output =
             kitc.env("KIT_SSH", self.0.path().join("ssh")).env("CANARY", "canary").output().expect("kitc runs");
         assert!(!output.status.success(), "{arguments:?}");
@@ -66,7 +66,7 @@ fn login_with_special_characters_never_reaches_ssh() {
 #[test]
 fn state_directory_cannot_name_a_jump_host() {
     let workspace = Workspace::with_host("port = 22");
-    let directory = workspace.0.path().join(".kit/sim/shop");
+    let directory = workspace.0.path().join(".kit/clusters/shop");
     fs::create_dir_all(&directory).expect("a directory");
     let login = serde_json::json!({ "host": "192.0.2.1", "jump": "a b" });
     let hosts = serde_json::json!({ "192.0.2.1": { "address": "managers.m1", "login": login, "is_manager": true } });

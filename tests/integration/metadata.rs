@@ -1,11 +1,10 @@
 //! End-to-end tests of data sources, parameters and secrets.
 
-use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output, Stdio};
-use std::thread;
+use std::{fs, thread};
 
 use serde_json::Value;
 
@@ -29,7 +28,7 @@ impl Project {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.0.path()).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
+        command.args(arguments).current_dir(self.0.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
         command
     }
 

@@ -97,7 +97,7 @@ impl Project {
 
     fn command(&self, arguments: &[&str], variables: &[(&str, &str)]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kitc"));
-        command.args(arguments).current_dir(self.work.path()).env_remove("KIT_SIM_DIR").stdin(Stdio::null());
+        command.args(arguments).current_dir(self.work.path()).env_remove("KIT_STATE_DIR").stdin(Stdio::null());
         command
             .env("SECRET_OF_ENV", format!("{CANARY}-env"))
             .env("RUST_BACKTRACE", "full")
@@ -378,7 +378,7 @@ fn clusters_store_no_secrets() {
         .expect("kitc starts");
     project.controller = Some(watching);
     let begun = Instant::now();
-    while !project.work.path().join(".kit/sim/demo/members/managers.m1/head.json").exists() {
+    while !project.work.path().join(".kit/clusters/demo/members/managers.m1/head.json").exists() {
         assert!(begun.elapsed() < Duration::from_secs(60), "the controller reads no cluster state");
         std::thread::sleep(Duration::from_millis(50));
     }

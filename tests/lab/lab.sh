@@ -80,7 +80,7 @@ use_proxy_for() { # PATTERN
   printf 'Host %s\n  ProxyCommand %s jump %%h %%p\n' "$1" "$LAB_HOME/hypervisor" >"$LAB_DIR/hypervisor/ssh/config"
 }
 
-# Limits the lab's access key to the policies that `kitc iam` prints for the operator and the administrator. The key `root` has no limit.
+# Limits the lab's access key to the policies that `kitc aws iam` prints for the operator and the administrator. The key `root` has no limit.
 use_policies_of() { # FILE ARGUMENT... : needs $kitc and $dir
   local who
   for who in operator administrator; do AWS_ACCESS_KEY_ID=root "$kitc" iam "$@" --of $who >"$dir/$who.json" || return; done

@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2034,SC2154  # variables of `run`
-# The steps of `run` on EC2. Credentials and region are those of the AWS CLI. They need the policies of `kitc iam` for the operator and the
+# The steps of `run` on EC2. Credentials and region are those of the AWS CLI. They need the policies of `kitc aws iam` for the operator and the
 # administrator, and the right to import and delete a key pair.
 template=aws
 export AWS_PAGER=''

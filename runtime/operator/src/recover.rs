@@ -319,8 +319,10 @@ impl Operator {
         }
         let first = failing.first().copied().or(managers.first().map(Address::as_str)).unwrap_or("MEMBER");
         let mut help = match is_simulated(&spec.provider.kind) {
-            true if failing.is_empty() => "`kitc sim status` shows the faults of the simulated machines".to_owned(),
-            true => format!("`kitc sim start-docker {}` starts their Docker", failing.join(" ")),
+            true if failing.is_empty() => {
+                "`kitc simulate status` shows the faults of the simulated machines".to_owned()
+            }
+            true => format!("`kitc simulate start-docker {}` starts their Docker", failing.join(" ")),
             false => format!("`kitc logs {first}` shows the log of its Docker"),
         };
         help.push_str(". The managers elect a leader by themselves once Docker works on most of them");

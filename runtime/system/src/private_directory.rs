@@ -36,7 +36,7 @@ mod tests {
     #[test]
     fn new_directories_are_private_and_git_ignores_kit() {
         let place = tempfile::tempdir().unwrap();
-        let cluster = place.path().join(".kit/sim/demo");
+        let cluster = place.path().join(".kit/clusters/demo");
         create(&cluster).unwrap();
         create(&cluster).unwrap();
         for directory in cluster.ancestors().take(3) {

@@ -256,7 +256,7 @@ impl SimulatedCloud {
         });
         done.map_err(|error| unusable(&error))?.map_err(|error| {
             OperatorError::new(codes::SIM_REFUSED, error.to_string())
-                .with_help("`kitc sim status` shows the simulated machines")
+                .with_help("`kitc simulate status` shows the simulated machines")
         })
     }
 

@@ -132,7 +132,7 @@ impl Connection {
         denied.extend(answer.is_err_and(|error| is_denied(Failure::of(&error))).then_some("ec2:CreateVolume"));
         let denied = denied.join(" and ");
         (!denied.is_empty()).then(|| {
-            format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc iam FILE` prints the policy that it needs")
+            format!("your AWS credentials do not allow {denied}, so `kitc apply` fails with them; `kitc aws iam FILE` prints the policy that it needs")
         })
     }
 

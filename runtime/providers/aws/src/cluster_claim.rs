@@ -12,9 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
-use crate::policy;
 use crate::provider::send_request;
-use crate::tags;
+use crate::{policy, tags};
 
 /// IAM's error code for a role or instance profile that does not exist, or is too new.
 const NO_SUCH_ENTITY: &str = "NoSuchEntity";
@@ -66,7 +65,7 @@ fn needs_administrator(error: ProviderError, what: &str) -> ProviderError {
     if error.code != "AccessDenied" {
         return error;
     }
-    let help = format!("an administrator can {what} the managers' role with `kitc iam FILE --apply`");
+    let help = format!("an administrator can {what} the managers' role with `kitc aws iam FILE --apply`");
     ProviderError { message: format!("{}; {help}", error.message), ..error }
 }
 

@@ -153,7 +153,7 @@ pub(crate) fn remedy(code: &str) -> Option<&'static str> {
         "Client.InvalidSnapshot.NotFound" => "choose another `image`: the snapshot of this one no longer exists",
         "InsufficientFreeAddressesInSubnet" => "use fewer machines, or add a subnet to the network",
         "UnauthorizedOperation" | "AccessDenied" => {
-            "`kitc iam FILE` prints the policy that operators need, and `kitc iam FILE --apply` updates the managers' role"
+            "`kitc aws iam FILE` prints the policy that operators need, and `kitc aws iam FILE --apply` updates the managers' role"
         }
         "AuthFailure" | "ExpiredToken" | "InvalidClientTokenId" | "SignatureDoesNotMatch" => {
             "renew your AWS credentials, such as with `aws sso login` or `aws login`"

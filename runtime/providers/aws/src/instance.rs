@@ -26,7 +26,7 @@ fn client() -> imds::Client {
 }
 
 /// Returns once EC2 recommends replacing this spot instance. Errors of the metadata service are retried.
-pub async fn rebalance_recommendation(check_every: Duration) {
+pub(crate) async fn rebalance_recommendation(check_every: Duration) {
     let service = client();
     while service.get("/latest/meta-data/events/recommendations/rebalance").await.is_err() {
         tokio::time::sleep(check_every).await;

@@ -486,7 +486,7 @@ impl InstanceLaunch<'_> {
 fn not_allowed(failure: Failure, kind: &str) -> Outcome {
     match failure.into_outcome() {
         Outcome::Refused(error) => {
-            let help = format!("if the managers' role does not allow {kind} yet, run `kitc iam FILE --apply`");
+            let help = format!("if the managers' role does not allow {kind} yet, run `kitc aws iam FILE --apply`");
             Outcome::Refused(CallError { message: format!("{}; {help}", error.message), ..error })
         }
         other => other,

@@ -1,0 +1,177 @@
+//! The committed revision of a cluster, and the values that a change keeps from it: parameters, secrets and answers of data sources.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_compiler::{InputSource, ParameterValue};
+use kit_graph::{Graph, Properties, Value};
+use kit_lang::Code;
+use kit_model::RevisionId;
+use kit_operator::DryRun;
+use kit_provider::Revision;
+use serde::Serialize;
+
+use crate::codes;
+use crate::failure::Failure;
+use crate::output::console::Console;
+use crate::output::printable::printable;
+
+/// Options for values that a change does not keep from the committed revision.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct RefreshArgs {
+    /// Query all data sources again, instead of keeping the answers of the committed revision
+    #[arg(long)]
+    pub(crate) refresh: bool,
+
+    /// Use the file's default for a parameter, instead of its committed value; may be repeated
+    #[arg(long, value_name = "NAME")]
+    pub(crate) unset: Vec<String>,
+}
+
+/// A committed revision.
+#[derive(Debug)]
+pub(crate) struct Committed {
+    pub(crate) revision: RevisionId,
+    pub(crate) graph: Graph,
+}
+
+impl Committed {
+    /// Decodes a stored revision.
+    pub(crate) fn read(revision: &Revision) -> Result<Committed, Failure> {
+        let graph = Graph::from_bytes(&revision.bytes)
+            .map_err(|error| Failure::new(Code(kit_system::codes::STATE_UNREADABLE), error.to_string()))?;
+        Ok(Committed { revision: revision.spec.revision.clone(), graph })
+    }
+
+    /// Returns the parameters that were given for this revision.
+    pub(crate) fn parameters(&self) -> Vec<ParameterSource> {
+        let from = ValueFrom::Revision(self.revision.clone());
+        let given = self.graph.parameters().into_iter().flatten();
+        given
+            .map(|(name, value)| ParameterSource { name: name.clone(), value: value.clone(), from: from.clone() })
+            .collect()
+    }
+
+    /// Returns the name of the revision in diagnostics.
+    pub(crate) fn label(&self) -> String {
+        format!("revision {}", self.revision.short())
+    }
+}
+
+/// A compiled file with its inputs, for a change of its cluster.
+#[derive(Debug)]
+pub(crate) struct CompiledForCluster {
+    pub(crate) graph: Graph,
+    /// The values of the file's parameters.
+    pub(crate) parameters: Vec<ParameterSource>,
+    /// The committed revision that values were kept from.
+    kept_from: Option<RevisionId>,
+    /// True if that revision records its given parameters.
+    records: bool,
+}
+
+/// A parameter's value and where it comes from.
+#[derive(Debug, Serialize)]
+pub(crate) struct ParameterSource {
+    pub(crate) name: String,
+    pub(crate) value: Value,
+    pub(crate) from: ValueFrom,
+}
+
+/// Source of the value of a parameter.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum ValueFrom {
+    /// A flag, parameter file or environment variable of this command.
+    Given,
+    /// This committed revision.
+    Revision(RevisionId),
+    /// The default in the file.
+    Default,
+}
+
+impl ParameterSource {
+    /// Returns the parameter with its source. `committed` is the revision that values were kept from.
+    pub(crate) fn new(parameter: ParameterValue, committed: Option<&Committed>) -> ParameterSource {
+        let from = match (parameter.source, committed) {
+            (None, _) => ValueFrom::Default,
+            (Some(InputSource::Revision), Some(committed)) => ValueFrom::Revision(committed.revision.clone()),
+            (Some(_), _) => ValueFrom::Given,
+        };
+        ParameterSource { name: parameter.name, value: parameter.value, from }
+    }
+}
+
+impl CompiledForCluster {
+    /// Records the given parameters in the graph.
+    pub(crate) fn new(
+        graph: Graph,
+        parameters: Vec<ParameterSource>,
+        committed: Option<&Committed>,
+    ) -> CompiledForCluster {
+        let given = parameters.iter().filter(|one| one.from != ValueFrom::Default);
+        let given: Properties = given.map(|one| (one.name.clone(), one.value.clone())).collect();
+        CompiledForCluster {
+            graph: graph.with_parameters(given),
+            parameters,
+            kept_from: committed.map(|committed| committed.revision.clone()),
+            records: committed.is_none_or(|committed| committed.graph.parameters().is_some()),
+        }
+    }
+
+    /// Returns true if this is the committed revision.
+    pub(crate) fn is_committed(&self) -> bool {
+        self.kept_from.as_ref().is_some_and(|committed| committed.as_str() == self.graph.hash)
+    }
+
+    /// Fails if the plan has another base than the revision that values were kept from: they would undo the changes in between.
+    pub(crate) fn check_base_revision(&self, planned: &DryRun) -> Result<(), Failure> {
+        let is_other = |base: &&RevisionId| self.kept_from.as_ref() != Some(base) && **base != planned.revision;
+        let Some(base) = planned.base.as_ref().filter(is_other) else { return Ok(()) };
+        let why = match self.kept_from {
+            Some(_) => format!("revision {} was committed in the meantime", base.short()),
+            None => format!("revision {} is committed, but was not available when this command began", base.short()),
+        };
+        Err(Failure::new(Code(kit_system::codes::BASE_MOVED), why).with_help("run the same command again"))
+    }
+
+    /// Fails if `--unset` names a parameter that neither the file nor the committed revision has.
+    pub(crate) fn check_unset_parameters(
+        &self,
+        unset: &[String],
+        committed: Option<&Committed>,
+    ) -> Result<(), Failure> {
+        let kept = committed.and_then(|committed| committed.graph.parameters());
+        let known = |name: &String| {
+            self.parameters.iter().any(|one| one.name == *name) || kept.is_some_and(|kept| kept.contains_key(name))
+        };
+        let Some(name) = unset.iter().find(|name| !known(name)) else { return Ok(()) };
+        let names: Vec<&str> = kept.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
+        let help = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
+        let why = format!("--unset {}: the committed revision has no such parameter", printable(name));
+        Err(Failure::wrong_usage(codes::NOT_KEPT, why).with_help(help))
+    }
+
+    /// Prints a warning about parameters whose values are lost.
+    pub(crate) fn warn(&self, console: &mut Console) {
+        if let Some(warning) = self.warning() {
+            // An error on standard error has nowhere to be reported.
+            let _ = writeln!(console.err(), "warning: {warning}");
+        }
+    }
+
+    /// Returns a warning if the committed revision does not record its parameters.
+    fn warning(&self) -> Option<String> {
+        let revision = self.kept_from.as_ref().filter(|_| !self.records)?;
+        let defaults = self.parameters.iter().filter(|one| one.from == ValueFrom::Default);
+        let names: Vec<&str> = defaults.map(|one| one.name.as_str()).collect();
+        (!names.is_empty()).then(|| {
+            format!(
+                "revision {} does not record its parameters, because an earlier version of kitc committed it; these get their \
+                 defaults unless you give them again: {}",
+                revision.short(),
+                names.join(", ")
+            )
+        })
+    }
+}

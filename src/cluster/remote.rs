@@ -1,0 +1,102 @@
+//! Connection through a manager: the one in `--via`, this machine if it is a manager, or one that the provider finds.
+
+use std::cell::{OnceCell, RefCell};
+use std::fmt;
+use std::path::Path;
+
+use kit_controller::ThisMachine;
+use kit_lang::Code;
+use kit_operator::{Connection, EngineLocation, Operator, Route};
+use kit_swarm::{Engine, engine_socket};
+use kit_system::machine::{BOOT_DOCUMENT, MANAGER_DIRECTORY};
+use kit_system::ssh::SshTunnel;
+
+use crate::failure::Failure;
+use crate::providers::PROVIDERS;
+
+/// The connection, opened on first use and only once for each command.
+#[derive(Default)]
+pub(crate) struct ThroughManager {
+    /// The manager in `--via`, or this machine.
+    chosen: OnceCell<Option<Operator>>,
+    /// The result of the search through the provider.
+    found: RefCell<Option<Operator>>,
+}
+
+impl fmt::Debug for ThroughManager {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ThroughManager").field(&self.chosen.get().is_some()).finish()
+    }
+}
+
+impl ThroughManager {
+    /// Returns the operator for the manager in `via`, or for this machine if it is a manager.
+    pub(crate) async fn chosen(
+        &self,
+        via: Option<&str>,
+        cluster: Option<&str>,
+        clusters: &Path,
+    ) -> Result<Option<Operator>, Failure> {
+        if let Some(known) = self.chosen.get() {
+            return Ok(known.clone());
+        }
+        let found = match via {
+            Some(to) => Some(open(EngineLocation::Remote(Box::new(SshTunnel::open(to)?)), cluster, clusters).await?),
+            None => local_operator(cluster).await?,
+        };
+        Ok(self.chosen.get_or_init(|| found).clone())
+    }
+
+    /// Returns the operator that works through a manager, if `operator` sees only the provider. If no manager answers, returns one that
+    /// sees only the provider, and reports the reason when it needs the Swarm.
+    pub(crate) async fn find(&self, operator: Operator) -> Operator {
+        if operator.connection.route() != Route::ProviderOnly {
+            return operator;
+        }
+        let known = self.found.borrow().clone();
+        if let Some(known) = known.filter(|known| known.connection.cluster() == operator.connection.cluster()) {
+            return known;
+        }
+        let found = operator.connect().await.ok().flatten().unwrap_or(operator);
+        self.found.replace(Some(found.clone()));
+        found
+    }
+}
+
+/// Returns the operator for this machine, if it is a manager. Machines that Kit created have a boot document; on others the Docker
+/// Engine is queried. Without a Swarm leader, the last state on the machine is used.
+async fn local_operator(cluster: Option<&str>) -> Result<Option<Operator>, Failure> {
+    let machine = ThisMachine::new(BOOT_DOCUMENT);
+    // Only root can read the boot document. Other users of the engine continue below.
+    if machine.read_boot_document().is_ok() {
+        let engine = engine_of_this_machine()?;
+        let service = kit_agent::engine_of_this_machine();
+        let (connection, _) =
+            Connection::of_this_machine(&machine, engine, service, MANAGER_DIRECTORY, &PROVIDERS).await?;
+        connection.must_be(cluster)?;
+        return Ok(Some(Operator::new(connection)));
+    }
+    let Some(engine) = local_engine() else { return Ok(None) };
+    match open(EngineLocation::Local(engine), cluster, Path::new(MANAGER_DIRECTORY)).await {
+        Ok(operator) => Ok(Some(operator)),
+        Err(error) if Path::new(BOOT_DOCUMENT).exists() => Err(error),
+        Err(_) => Ok(None),
+    }
+}
+
+/// Returns the Docker Engine of this machine, if its socket exists.
+fn local_engine() -> Option<Engine> {
+    engine_of_this_machine().ok().filter(|engine| engine.socket().exists())
+}
+
+/// Returns the Docker Engine of this machine, even if it is not running.
+pub(crate) fn engine_of_this_machine() -> Result<Engine, Failure> {
+    engine_socket()
+        .map(Engine::at)
+        .map_err(|error| Failure::new(Code(kit_system::codes::NOT_A_MANAGER), error.to_string()))
+}
+
+async fn open(through: EngineLocation, cluster: Option<&str>, directory: &Path) -> Result<Operator, Failure> {
+    let connection = Connection::to_manager(through, cluster, directory, &PROVIDERS).await?;
+    Ok(Operator::new(connection))
+}

@@ -1,0 +1,107 @@
+//! One module for each command. A command parses its arguments, calls a library and prints.
+
+pub(crate) mod apply;
+pub(crate) mod aws;
+pub(crate) mod boot;
+pub(crate) mod check;
+pub(crate) mod commit;
+pub(crate) mod compile;
+pub(crate) mod completions;
+pub(crate) mod destroy;
+pub(crate) mod doc;
+pub(crate) mod drain;
+pub(crate) mod events;
+pub(crate) mod explain;
+pub(crate) mod fmt;
+pub(crate) mod graph;
+pub(crate) mod history;
+pub(crate) mod import;
+pub(crate) mod init;
+pub(crate) mod inventory;
+pub(crate) mod lock;
+pub(crate) mod lsp;
+pub(crate) mod metadata;
+pub(crate) mod pause;
+pub(crate) mod plan;
+pub(crate) mod rebalance;
+pub(crate) mod recover;
+pub(crate) mod release;
+pub(crate) mod replace;
+pub(crate) mod restore;
+pub(crate) mod resume;
+pub(crate) mod rollback;
+pub(crate) mod scale;
+pub(crate) mod sim;
+pub(crate) mod simulate;
+pub(crate) mod ssh;
+pub(crate) mod status;
+pub(crate) mod test;
+pub(crate) mod upgrade;
+
+use std::pin::Pin;
+
+use kit_lang::Code;
+
+use crate::command_line::Command;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::console::Console;
+use crate::output::log;
+
+/// Runs a command. Those that reach a cluster share one event loop, on this thread; those for files need none.
+pub(crate) fn run(command: Command, console: &mut Console) -> Result<Exit, Failure> {
+    // These two start their log, which includes the trace.
+    if !matches!(command, Command::Apply(_) | Command::Boot(_)) {
+        log::start_trace();
+    }
+    let work: Pin<Box<dyn Future<Output = Result<Exit, Failure>>>> = match command {
+        Command::Init(command) => return command.0.run(console),
+        Command::Check(command) => return command.0.run(console),
+        Command::Fmt(command) => return command.0.run(console),
+        Command::Lock(command) => return command.0.run(console),
+        Command::Compile(command) => return command.0.run(console),
+        Command::Doc(command) => return command.0.run(console),
+        Command::Export(command) => return command.0.run(console),
+        Command::Graph(command) => return command.0.run(console),
+        Command::Sim(command) => return command.0.run(console),
+        Command::Simulate(command) => return command.0.run(console),
+        Command::Test(command) => return command.0.run(console),
+        Command::Explain(command) => return command.0.run(console),
+        Command::Lsp(command) => return command.0.run(console),
+        Command::Completions(command) => return command.0.run(console),
+        Command::Metadata(command) => Box::pin(command.0.run(console)),
+        Command::Import(command) => Box::pin(command.0.run(console)),
+        Command::Aws(command) => Box::pin(command.0.run(console)),
+        Command::Iam(command) => Box::pin(command.0.run(console)),
+        Command::Plan(command) => Box::pin(command.0.run(console)),
+        Command::Apply(command) => Box::pin(command.0.run(console)),
+        Command::Commit(command) => Box::pin(command.0.run(console)),
+        Command::Rollback(command) => Box::pin(command.0.run(console)),
+        Command::Pause(command) => Box::pin(command.0.run(console)),
+        Command::Resume(command) => Box::pin(command.0.run(console)),
+        Command::Replace(command) => Box::pin(command.0.run(console)),
+        Command::Scale(command) => Box::pin(command.0.run(console)),
+        Command::Drain(command) => Box::pin(command.0.run(console)),
+        Command::Rebalance(command) => Box::pin(command.0.run(console)),
+        Command::Ssh(command) => Box::pin(command.0.run()),
+        Command::Logs(command) => Box::pin(command.0.run()),
+        Command::Inventory(command) => Box::pin(command.0.run(console)),
+        Command::Restore(command) => Box::pin(command.0.run(console)),
+        Command::Recover(command) => Box::pin(command.0.run(console)),
+        Command::Upgrade(command) => Box::pin(command.0.run(console)),
+        Command::Destroy(command) => Box::pin(command.0.run(console)),
+        Command::Release(command) => Box::pin(command.0.run(console)),
+        Command::Status(command) => Box::pin(command.0.run(console)),
+        Command::History(command) => Box::pin(command.0.run(console)),
+        Command::Events(command) => Box::pin(command.0.run(console)),
+        Command::Boot(command) => Box::pin(command.0.run(console)),
+        Command::Host(command) => Box::pin(command.0.run()),
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+        Failure::new(Code(kit_system::codes::STATE_UNREADABLE), format!("cannot start the event loop: {error}"))
+    })?;
+    let result = runtime.block_on(work);
+    // Do not wait for calls that hang.
+    runtime.shutdown_background();
+    result
+}

@@ -1,0 +1,796 @@
+//! `kitc apply`: creates or changes a cluster and waits until it is up to date. With `--watch` it also runs controllers.
+
+mod watch_exit;
+
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use kit_controller::{ControllerExit, Hooks, IfRunning, ThisMachine};
+use kit_graph::Graph;
+use kit_lang::Code;
+use kit_model::{Address, Hook, Spec};
+use kit_operator::{Bootstrapped, Connection, ControllerSet, DryRun, Operator, Progress as _, Route};
+use kit_provider::Revision;
+use kit_system::OperatorError;
+use kit_system::machine::BOOT_DOCUMENT;
+
+use crate::cluster::committed::{CompiledForCluster, RefreshArgs};
+use crate::cluster::{ClusterArgs, notices, remote};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::input::arguments::{InputArgs, duration};
+use crate::interrupt;
+use crate::output::console::Console;
+use crate::output::formats::Format;
+use crate::output::log::{LogOptions, events};
+use crate::output::printable::printable_line;
+use crate::output::progress::ProgressLine;
+use crate::output::{confirm, plan, status};
+use crate::providers::PROVIDERS;
+use crate::status_server::{Listen, Listener, serve};
+
+/// Interval between checks for new managers whose controllers this process runs.
+const HOST_EVERY: Duration = Duration::from_secs(2);
+
+/// Delay before the next attempt to read the cluster.
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Attempts to connect to a manager of a cluster that has just started.
+const CONNECT_ATTEMPTS: u32 = 3;
+
+/// Default of `--timeout`, with the default `start_timeout`.
+const TIMEOUT_MS: u64 = 30 * 60 * 1000;
+
+/// Create or change a cluster and wait until it is up to date
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc apply cluster.kit                            show the plan, prompt, then apply it
+  kitc apply cluster.kit --yes                      apply without a prompt
+  kitc apply cluster.kit --watch                    also run the controllers in this terminal
+  kitc apply cluster.kit --watch --as managers.m1   run only the controller of managers.m1
+  kitc apply --watch                                on a manager: run its own controller
+  kitc apply cluster.kit --watch --listen 127.0.0.1:24864
+                                                    also serve a status page for a browser
+
+`kitc apply FILE` creates or changes a cluster and waits until it is up to date.
+`kitc commit FILE` changes a running cluster without waiting; use it in pipelines.
+`kitc apply FILE --watch` also runs the controller in this terminal, which simulated clusters need;
+real clusters run it on their managers.
+
+Ctrl-C is safe at any time: run the same command again to continue.")]
+pub(crate) struct Apply {
+    /// Cluster file; - reads standard input. On a manager, --watch needs no file
+    #[arg(value_name = "FILE", required_unless_present = "watch")]
+    file: Option<PathBuf>,
+
+    #[command(flatten)]
+    input_args: InputArgs,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+
+    #[command(flatten)]
+    keep: RefreshArgs,
+
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+
+    /// Allow the replacement of the only manager, which stops the Swarm for some minutes, and drains that may end a service permanently
+    #[arg(long)]
+    allow_outage: bool,
+
+    /// Cut off the stolen host of a worker that the file no longer has, without its help
+    #[arg(long, value_name = "MEMBER", conflicts_with = "watch")]
+    evict: Option<String>,
+
+    /// Run the controllers in this terminal until Ctrl-C; simulated clusters need this
+    #[arg(long)]
+    watch: bool,
+
+    /// Let controllers in this terminal run the file's autoscaling hooks, with your rights
+    #[arg(long)]
+    run_hooks: bool,
+
+    /// Run only the controller of this manager, such as managers.m1
+    #[arg(long = "as", value_name = "MEMBER", requires = "watch")]
+    controller: Option<String>,
+
+    #[command(flatten)]
+    listen: Listen,
+
+    /// Exit once the Swarm is initialized; the managers then create the other machines
+    #[arg(long, conflicts_with = "watch")]
+    no_follow: bool,
+
+    /// Fail if the cluster is not up to date after this time [default: 30min; longer with `start_timeout`]
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    timeout: Option<Duration>,
+
+    /// Output format: human or json (one object per event)
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    format: Format,
+
+    #[command(flatten)]
+    log: LogOptions,
+
+    /// Run a new simulated cloud this many times faster than real time
+    #[arg(long, value_name = "TIMES", value_parser = clap::value_parser!(u32).range(1..=i64::from(kit_operator::MAX_PACE)))]
+    pace: Option<u32>,
+}
+
+impl Apply {
+    /// Returns `kitc apply FILE` with the default options.
+    pub(crate) fn of_file(file: PathBuf, yes: bool) -> Self {
+        Self {
+            file: Some(file),
+            input_args: InputArgs::default(),
+            cluster_args: ClusterArgs::default(),
+            keep: RefreshArgs::default(),
+            yes,
+            allow_outage: false,
+            evict: None,
+            watch: false,
+            run_hooks: false,
+            controller: None,
+            listen: Listen::default(),
+            no_follow: false,
+            timeout: None,
+            format: Format::default(),
+            log: LogOptions::default(),
+            pace: None,
+        }
+    }
+
+    /// Returns `--timeout`, or its default for `spec`.
+    fn time_limit(&self, spec: &Spec) -> Duration {
+        self.timeout.unwrap_or_else(|| Duration::from_millis(spec.time_for_starts_ms(TIMEOUT_MS)))
+    }
+
+    /// Applies the file, or runs the controller of this machine if no file is given.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        self.log.start(console.color_err());
+        let listener = self.listen.bind();
+        let Some(file) = self.file.clone() else { return self.watch_here(or_none(listener)).await };
+        let listener = listener?;
+        let input = Input::new(file, self.input_args.clone());
+        let compiled = input.for_cluster(&self.cluster_args, &self.keep, console).await?;
+        let revision = Revision::of(&compiled.graph)?;
+        if let Some(pace) = self.pace {
+            // Before the confirmation prompt.
+            self.cluster_args.check_pace(&compiled.graph, pace)?;
+        }
+        match &self.controller {
+            Some(member) => self.run_controller(&compiled.graph, &revision, member, listener).await,
+            None => self.converge(&compiled, &revision, listener, console).await,
+        }
+    }
+
+    /// Returns whether the controllers of this process run hooks. Without a file, it is the service of a manager.
+    const fn hooks(&self) -> Hooks {
+        if self.run_hooks || self.file.is_none() { Hooks::Run } else { Hooks::Refuse }
+    }
+
+    /// Shows the hooks of a simulated cluster, because its controllers run on this computer.
+    fn show_hooks(&self, spec: &Spec, console: &mut Console) -> Result<(), Failure> {
+        let when =
+            if self.run_hooks { "runs on this computer" } else { "runs only with --run-hooks, on this computer" };
+        for group in spec.groups.values().filter(|_| kit_operator::is_simulated(&spec.provider.kind)) {
+            let Some(autoscale) = &group.autoscale else { continue };
+            let hook = match &autoscale.hook {
+                Hook::Command(script) => {
+                    let variables =
+                        script.variables.iter().map(|(name, value)| format!("{name}={}", serde_json::json!(value)));
+                    Vec::from_iter(variables.chain([script.text.trim().to_owned()])).join("; ")
+                }
+                Hook::Prometheus { url, query } => format!("query {url} for {query}"),
+            };
+            let warning = format!("the autoscaling hook of {} {when}: {hook}", group.name);
+            writeln!(console.err(), "warning: {}", printable_line(&warning))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the operator for the cluster. Creates the cluster's state on this machine if it is missing.
+    async fn operator(&self, graph: &Graph) -> Result<Operator, Failure> {
+        if let Some(pace) = self.pace {
+            self.cluster_args.set_pace(graph, pace)?;
+        }
+        let operator = self.cluster_args.create_operator(graph).await?;
+        if let Some(file) = &self.file {
+            self.cluster_args.remember_file(&graph.cluster.name, file);
+        }
+        Ok(operator)
+    }
+
+    /// Runs the controller of one manager until this process ends.
+    async fn run_controller(
+        &self,
+        graph: &Graph,
+        revision: &Revision,
+        member: &str,
+        listener: Option<Listener>,
+    ) -> Result<Exit, Failure> {
+        let member = Address::from(member);
+        let leaders = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
+        if !leaders.contains(&member) {
+            let known: Vec<&str> = leaders.iter().map(Address::as_str).collect();
+            return Err(Failure::new(
+                Code(kit_system::codes::NO_SUCH_MEMBER),
+                format!("{member} is not a manager of cluster {}", graph.cluster.name),
+            )
+            .with_help(format!("the managers are {}", known.join(", "))));
+        }
+        let operator = self.operator(graph).await?;
+        if !operator.connection.can_run_controller(&member) {
+            return Err(runs_on_its_manager(&member));
+        }
+
+        if operator.connection.route() == Route::Simulated {
+            operator.connection.cache_first_revision(&member, revision).await?;
+        }
+        self.run_one_controller(&operator, member, &revision.spec, listener).await
+    }
+
+    /// Runs the controller of this machine, which is a manager. It reads the cluster from the machine's boot document and the Swarm.
+    async fn watch_here(&self, listener: Option<Listener>) -> Result<Exit, Failure> {
+        let machine = ThisMachine::new(BOOT_DOCUMENT);
+        let member = machine.read_boot_document()?.address;
+        if let Some(other) = self.controller.as_ref().filter(|other| **other != member.as_str()) {
+            return Err(
+                runs_on_its_manager(&Address::from(other.as_str())).with_help(format!("this machine is {member}"))
+            );
+        }
+        let engine = remote::engine_of_this_machine()?;
+
+        let mut reported = false;
+        let (connection, graph) = loop {
+            let directory = kit_system::machine::MANAGER_DIRECTORY;
+            let engine = engine.clone();
+            match Connection::of_this_machine(
+                &machine,
+                engine,
+                kit_agent::engine_of_this_machine(),
+                directory,
+                &PROVIDERS,
+            )
+            .await
+            {
+                Ok(found) => break found,
+                // A new machine has not joined the Swarm yet.
+                Err(error) if error.code == kit_system::codes::NO_MANAGER_ANSWERS => {
+                    if !reported {
+                        let _ = writeln!(std::io::stderr(), "waiting for the Swarm: {}", error.in_one_line());
+                    }
+                    reported = true;
+                }
+                Err(error) => return Err(error.into()),
+            }
+            tokio::select! {
+                () = interrupt::received() => return Ok(Exit::Success),
+                () = tokio::time::sleep(RETRY_INTERVAL) => {}
+            }
+        };
+        let spec = Revision::of(&graph)?.spec;
+        let join_service = connection.prepare_controller(&machine, &graph, events(self.format)).await?;
+        let join_service = tokio::spawn(join_service.run());
+        let operator = Operator::new(connection);
+        let pruning = tokio::spawn(operator.clone().prune_hosts_while_leading(member.clone(), events(self.format)));
+        let ended = self.run_one_controller(&operator, member, &spec, listener).await;
+        join_service.abort();
+        pruning.abort();
+        ended
+    }
+
+    /// Runs the controller of `member` until it is stopped or the cluster is destroyed.
+    async fn run_one_controller(
+        &self,
+        operator: &Operator,
+        member: Address,
+        spec: &Arc<Spec>,
+        listener: Option<Listener>,
+    ) -> Result<Exit, Failure> {
+        let events = events(self.format);
+        let members = [member];
+        let mut hosted = ControllerSet::start(&operator.connection, &members, &events, IfRunning::Exit, self.hooks())?;
+        let _serving = serve(listener, operator, spec, &members)?;
+        tokio::select! {
+            () = interrupt::received() => {
+                hosted.stop().await;
+                Ok(Exit::Success)
+            }
+            over = watch_exit::until_over(operator, spec) => {
+                hosted.stop().await;
+                watch_exit::print_notice(operator, &over);
+                Ok(Exit::Success)
+            }
+            // The service manager starts the new version.
+            () = replaced() => {
+                hosted.stop().await;
+                Ok(Exit::Success)
+            }
+            end = hosted.ended() => match end {
+                Some(Ok((member, ControllerExit::AlreadyRunning))) => Err(runs_in_another_process(&member)),
+                Some(Err(error)) => Err(error.into()),
+                Some(Ok((_, ControllerExit::Stopped))) | None => Ok(Exit::Success),
+            },
+        }
+    }
+
+    /// Shows the plan, prompts, creates the cluster or commits the change, and waits until it is up to date.
+    async fn converge(
+        &self,
+        compiled: &CompiledForCluster,
+        revision: &Revision,
+        listener: Option<Listener>,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let mut connected = None;
+        let exit = self.create_or_commit(compiled, revision, listener, &mut connected, console).await?;
+        if let (Format::Human, Some(operator)) = (self.format, connected) {
+            plan::write_outputs(&operator.outputs(&compiled.graph).await, console)?;
+            if let Some(login) = operator.connection.found_login() {
+                login.add_to_known_hosts().await;
+                let url = login.url();
+                let host = url.trim_start_matches("ssh://");
+                writeln!(console.out(), "To use the Swarm:\n  ssh {host}\n  export DOCKER_HOST={url}")?;
+            }
+        }
+        Ok(exit)
+    }
+
+    /// Does the work of [`Self::converge`]. Sets `last_operator` to the operator that it ends with.
+    async fn create_or_commit(
+        &self,
+        compiled: &CompiledForCluster,
+        revision: &Revision,
+        listener: Option<Listener>,
+        last_operator: &mut Option<Operator>,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let begun = Instant::now();
+        let graph = &compiled.graph;
+        let evicted = self.evict.as_deref().map(Address::from);
+        evicted.iter().try_for_each(|address| kit_operator::check_eviction(&PROVIDERS, &revision.spec, address))?;
+
+        if let Some(operator) = self.cluster_args.find_operator(graph).await?
+            && operator.connection.route() == Route::ProviderOnly
+            && operator.is_formed().await?
+            && !operator.is_destroyed(&revision.spec).await
+        {
+            // Managers without a permission may be unable to restore their quorum, and then none of them answers.
+            if self.yes {
+                update_iam_policy(&operator, revision, &ProgressLine::new()).await;
+            }
+            return Err(operator.needs_a_manager(&revision.spec).await.into());
+        }
+        let planned = match self.cluster_args.find_operator(graph).await? {
+            Some(operator) => operator.plan_apply(revision).await?,
+            None => DryRun::of_nothing(revision),
+        };
+        compiled.check_base_revision(&planned)?;
+        if matches!(self.format, Format::Human) {
+            plan::write(&planned, &compiled.parameters, console)?;
+            console.flush()?;
+        }
+        compiled.warn(console);
+        self.show_hooks(&revision.spec, console)?;
+        plan::refused(&planned)?;
+        if !self.allow_outage {
+            planned.check_services()?;
+        }
+        let changes = !planned.is_empty() || planned.base.as_ref() != Some(&revision.spec.revision);
+        if let Some(address) = &evicted {
+            let effect = "its node is removed at once, without a drain, and the workers' join token is rotated";
+            writeln!(console.err(), "warning: {} is evicted: {effect}", printable_line(address.as_str()))?;
+        }
+        if changes || evicted.is_some() {
+            let question = match &planned.paused {
+                Some(_) => "The cluster is paused: changes start after `kitc resume`. Commit them now?",
+                None => "Apply these changes?",
+            };
+            confirm::confirm(console, question, self.yes)?;
+        }
+        // After the confirmation, so that a rejected plan leaves no files.
+        let mut operator = last_operator.insert(self.operator(graph).await?).clone();
+        if planned.base.is_none() {
+            operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
+        }
+        let shown = Arc::new(ProgressLine::new());
+        let events = events(self.format);
+        let mut members = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
+        members.retain(|member| operator.connection.can_run_controller(member));
+        let mut hosted = ControllerSet::start(&operator.connection, &members, &events, IfRunning::Wait, self.hooks())?;
+        let _serving = serve(listener, &operator, &revision.spec, &members)?;
+        let mut restarts = planned.restarts;
+        if operator.connection.route() == Route::ProviderOnly {
+            let start = self.start_in_cloud(&operator, revision, restarts, &shown);
+            let manager = tokio::select! {
+                manager = start => manager.map_err(Failure::from),
+                () = interrupt::received() => Err(interrupt::failure()),
+            };
+            match manager.inspect_err(|_| shown.finish())? {
+                Some(manager) => (operator, restarts) = (manager, false),
+                None => return self.wait_through_provider(&operator, revision, &shown, begun, console).await,
+            }
+        }
+        *last_operator = Some(operator.clone());
+        let work = pin!(async {
+            bootstrap_or_restart(&operator, revision, restarts, self.time_limit(&revision.spec), &shown).await?;
+            let cluster_state =
+                operator.cluster_state(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
+            self.cluster_args.share_key(&operator).await?;
+            operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
+            if changes || self.yes {
+                update_iam_policy(&operator, revision, &shown).await;
+            }
+            if cluster_state.value.revision != revision.spec.revision {
+                // The plan was shown for this base. The commit fails if another revision was committed since.
+                let base = match &planned.base {
+                    Some(base) => base.clone(),
+                    None if planned.restarts || operator.has_sent_first(&cluster_state.value.revision) => {
+                        cluster_state.value.revision.clone()
+                    }
+                    None => revision.spec.revision.clone(),
+                };
+                let committed = if base == cluster_state.value.revision || planned.base.is_some() {
+                    operator.commit(&base, revision, &*shown).await.map(|_| ())
+                } else {
+                    Err(operator.formed_by_another(&cluster_state.value.revision))
+                };
+                match committed {
+                    Ok(_) => {
+                        let (new, base) = (revision.spec.revision.short(), base.short());
+                        shown.step(&format!("committed revision {new} (was {base})"));
+                    }
+                    // Another revision was committed first: a watch follows that one.
+                    Err(error) if self.watch && error.code == kit_system::codes::BASE_MOVED => {
+                        shown.step(&error.in_one_line());
+                    }
+                    Err(error) => return Err(error),
+                }
+            } else {
+                operator.repair_revision(revision, &*shown).await?;
+                operator.remember(&cluster_state, Some(&revision.bytes)).await;
+                operator.update_resources(&revision.spec, &revision.spec, &*shown).await?;
+            }
+            if let Some(address) = &evicted {
+                operator.evict(&revision.spec, address, &*shown).await?;
+            }
+            if self.allow_outage && planned.may_end_services() {
+                operator.allow_ending_services(&revision.spec).await?;
+            }
+            if self.allow_outage && revision.spec.manager_group().is_some_and(|group| group.count == 1) {
+                operator.carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
+            }
+            if self.no_follow {
+                return Ok(Arc::clone(&revision.spec));
+            }
+            match self.watch {
+                true => self.follow_commits(&operator, &revision.spec, &shown).await,
+                false => {
+                    operator.follow(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
+                    operator.prune_hosts(&|line| shown.step(line)).await?;
+                    Ok(Arc::clone(&revision.spec))
+                }
+            }
+        });
+        let converged = tokio::select! {
+            converged = host_while(&mut hosted, &operator, work) => converged,
+            () = interrupt::received() => {
+                shown.finish();
+                hosted.stop().await;
+                return Err(interrupt::failure());
+            }
+        };
+        shown.finish();
+        let spec = match converged {
+            Ok(spec) => spec,
+            Err(error) => {
+                hosted.stop().await;
+                return Err(error.into());
+            }
+        };
+        if self.no_follow {
+            hosted.stop().await;
+            let cluster = operator.connection.cluster();
+            let message = format!("cluster {cluster} is running, and its controllers create the other machines");
+            self.print_result(&message, begun, console)?;
+            self.warn_without_controller(&operator, &revision.spec, console).await?;
+            return Ok(Exit::Success);
+        }
+        self.summarize(&operator, &spec, begun.elapsed(), console).await?;
+        if self.watch && !self.others_run(&members, &operator, &spec).await? {
+            let ended = tokio::select! {
+                ended = self.watch_on(&mut hosted, &operator) => ended,
+                over = watch_exit::until_over(&operator, &spec) => {
+                    watch_exit::print_notice(&operator, &over);
+                    Ok(())
+                }
+            };
+            hosted.stop().await;
+            return ended.map(|()| Exit::Success);
+        }
+        hosted.stop().await;
+        if self.watch && self.listen.is_wanted() && operator.connection.route() != Route::Simulated {
+            // The controllers run on the managers. This process only serves the status page.
+            tokio::select! {
+                () = interrupt::received() => {}
+                over = watch_exit::until_over(&operator, &spec) => watch_exit::print_notice(&operator, &over),
+            }
+            return Ok(Exit::Success);
+        }
+        if self.watch {
+            return Err(nothing_to_watch());
+        }
+        self.warn_without_controller(&operator, &spec, console).await?;
+        Ok(Exit::Success)
+    }
+
+    /// Waits until the cluster is up to date with its committed revision, which may change. Fails only if the cluster is destroyed.
+    async fn follow_commits(
+        &self,
+        operator: &Operator,
+        spec: &Arc<Spec>,
+        shown: &ProgressLine,
+    ) -> Result<Arc<Spec>, OperatorError> {
+        let mut spec = Arc::clone(spec);
+        loop {
+            let error = match operator.follow(&spec, self.time_limit(&spec), shown).await {
+                Ok(_) => return Ok(spec),
+                Err(error) if error.code == kit_system::codes::DESTROYED => return Err(error),
+                Err(error) => error,
+            };
+            shown.step(&format!("{}; --watch continues", error.in_one_line()));
+            tokio::time::sleep(RETRY_INTERVAL).await;
+            if let Ok((_, graph)) = operator.committed_graph().await
+                && let Ok(committed) = Revision::of(&graph)
+            {
+                spec = committed.spec;
+            }
+        }
+    }
+
+    /// Creates or restarts a cluster of which `operator` sees only the provider, and connects to a manager. Returns none if this command
+    /// has created the Swarm and cannot log in: the managers need no help.
+    async fn start_in_cloud(
+        &self,
+        operator: &Operator,
+        revision: &Revision,
+        restarts: bool,
+        shown: &ProgressLine,
+    ) -> Result<Option<Operator>, OperatorError> {
+        let started =
+            bootstrap_or_restart(operator, revision, restarts, self.time_limit(&revision.spec), shown).await?;
+        // Docker does not answer for some seconds while the second manager joins.
+        for _ in 0..CONNECT_ATTEMPTS {
+            match operator.connect().await {
+                Ok(Some(manager)) => return Ok(Some(manager)),
+                Ok(None) => {}
+                Err(error) => shown.waits_for(&error.in_one_line()),
+            }
+            tokio::time::sleep(RETRY_INTERVAL).await;
+        }
+        if started.created_first_manager {
+            return Ok(None);
+        }
+        // The Swarm has the revision of an earlier command.
+        shown.step("the Swarm is initialized, and its managers create the other machines");
+        Err(operator.needs_a_manager(&revision.spec).await)
+    }
+
+    /// Waits for a new cluster that this machine sees only through the provider's account. The managers create the other machines.
+    async fn wait_through_provider(
+        &self,
+        operator: &Operator,
+        revision: &Revision,
+        shown: &ProgressLine,
+        begun: Instant,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let cluster = operator.connection.cluster();
+        let follows = async {
+            if self.no_follow {
+                operator.check_managers_have_revision(revision).await?;
+                return Ok(format!("cluster {cluster} is running, and its managers create the other machines"));
+            }
+            operator.wait_through_provider(revision, self.time_limit(&revision.spec), shown).await?;
+            // This machine cannot read the Swarm, so the message names no revision.
+            Ok(format!(
+                "the managers of cluster {cluster} are ready and its machines are running ({:.1} s)\nWorkers and services may \
+                 still be starting",
+                begun.elapsed().as_secs_f64()
+            ))
+        };
+        let result: Result<String, Failure> = tokio::select! {
+            result = follows => result,
+            () = interrupt::received() => Err(interrupt::failure()),
+        };
+        shown.finish();
+        let message = format!("{}\nThis computer cannot log in to a manager; `kitc status` shows why", result?);
+        self.print_result(&message, begun, console)?;
+        Ok(Exit::Success)
+    }
+
+    /// Prints the result of a command that has no report of the cluster.
+    fn print_result(&self, message: &str, begun: Instant, console: &mut Console) -> Result<(), Failure> {
+        match self.format {
+            Format::Human => writeln!(console.out(), "{message}")?,
+            Format::Json => {
+                let took_ms = begun.elapsed().as_millis() as u64;
+                let line = serde_json::json!({ "kind": "summary", "took_ms": took_ms, "message": message });
+                writeln!(console.out(), "{line}")?;
+            }
+        }
+        console.flush()
+    }
+
+    async fn summarize(
+        &self,
+        operator: &Operator,
+        spec: &Spec,
+        took: Duration,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        let mut report = operator.report(Some(spec)).await?;
+        // The controllers of this process report their state a moment after they start.
+        let until = Instant::now() + RETRY_INTERVAL;
+        while self.watch && report.controller_down.is_some() && Instant::now() < until {
+            tokio::time::sleep(RETRY_INTERVAL / 10).await;
+            report = operator.report(Some(spec)).await?;
+        }
+        match self.format {
+            Format::Json => {
+                let line =
+                    serde_json::json!({ "kind": "summary", "took_ms": took.as_millis() as u64, "report": report });
+                writeln!(console.out(), "{line}")?;
+            }
+            Format::Human => {
+                status::write(
+                    &report,
+                    false,
+                    &|command| self.cluster_args.complete(command, &report.cluster, self.file.as_deref()),
+                    console,
+                )?;
+                print_done(&report.cluster, spec, took, console)?;
+            }
+        }
+        console.flush()
+    }
+
+    /// Returns true if other processes run the controllers of all `members`. The report may lack new controllers of this process.
+    async fn others_run(&self, members: &[Address], operator: &Operator, spec: &Spec) -> Result<bool, Failure> {
+        let report = operator.report(Some(spec)).await?;
+        let ours = std::process::id();
+        let others = report.controllers.iter().filter(|controller| controller.runs && controller.process != ours);
+        let theirs: Vec<&Address> = others.map(|controller| &controller.member).collect();
+        Ok(members.iter().all(|member| theirs.contains(&member)))
+    }
+
+    /// Warns if no controller repairs the cluster after this process ends.
+    async fn warn_without_controller(
+        &self,
+        operator: &Operator,
+        spec: &Spec,
+        console: &mut Console,
+    ) -> Result<(), Failure> {
+        if operator.connection.route() != Route::Simulated {
+            return Ok(());
+        }
+        let report = operator.report(Some(spec)).await?;
+        let others =
+            report.controllers.iter().any(|controller| controller.runs && controller.process != std::process::id());
+        if !others {
+            // An error on standard error has nowhere to be reported.
+            let command = self.cluster_args.complete(notices::WATCH, &report.cluster, self.file.as_deref());
+            let warning = notices::controller_down("stops with this process", &command);
+            let _ = writeln!(console.err(), "warning: {warning}");
+        }
+        Ok(())
+    }
+
+    async fn watch_on(&self, hosted: &mut ControllerSet, operator: &Operator) -> Result<(), Failure> {
+        loop {
+            tokio::select! {
+                () = tokio::time::sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
+                () = interrupt::received() => return Ok(()),
+                end = hosted.ended() => match end {
+                    // Another process already runs the controller of that manager.
+                    Some(Ok((_, ControllerExit::AlreadyRunning | ControllerExit::Stopped))) => {}
+                    Some(Err(error)) => return Err(error.into()),
+                    None => return Err(nothing_to_watch()),
+                },
+            }
+        }
+    }
+}
+
+/// Waits until `kitc upgrade` has replaced this program.
+async fn replaced() {
+    while !kit_system::own_program::is_replaced() {
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+fn print_done(cluster: &str, spec: &Spec, took: Duration, console: &mut Console) -> Result<(), Failure> {
+    let (revision, seconds) = (spec.revision.short(), took.as_secs_f64());
+    Ok(writeln!(console.out(), "cluster {cluster} is up to date (revision {revision}, {seconds:.1} s)")?)
+}
+
+/// Does `work`, and runs the controllers of managers that are committed during it.
+async fn host_while<T>(
+    hosted: &mut ControllerSet,
+    operator: &Operator,
+    mut work: Pin<&mut impl Future<Output = Result<T, OperatorError>>>,
+) -> Result<T, OperatorError> {
+    loop {
+        tokio::select! {
+            done = &mut work => return done,
+            () = tokio::time::sleep(HOST_EVERY) => host_committed(hosted, operator).await?,
+        }
+    }
+}
+
+async fn host_committed(hosted: &mut ControllerSet, operator: &Operator) -> Result<(), OperatorError> {
+    let mut members = operator.committed_managers().await;
+    members.retain(|member| operator.connection.can_run_controller(member));
+    hosted.host(&members)
+}
+
+/// Creates the cluster, or restarts a destroyed one on its volumes, up to the point where its leader continues.
+async fn bootstrap_or_restart(
+    operator: &Operator,
+    revision: &Revision,
+    restarts: bool,
+    timeout: Duration,
+    shown: &ProgressLine,
+) -> Result<Bootstrapped, OperatorError> {
+    let bootstrapped = operator.bootstrap(revision, timeout, shown).await?;
+    if restarts {
+        operator.restart(&revision.spec, shown).await?;
+    }
+    Ok(bootstrapped)
+}
+
+async fn update_iam_policy(operator: &Operator, revision: &Revision, shown: &ProgressLine) {
+    if let Some(line) = notices::update_iam_policy(operator, &revision.spec).await {
+        shown.step(&line);
+    }
+}
+
+/// Returns the listener, or none with a warning: a manager's controller must run without its status page too.
+fn or_none(listener: Result<Option<Listener>, Failure>) -> Option<Listener> {
+    listener.unwrap_or_else(|failure| {
+        let why = match failure {
+            Failure::Coded(failure) => failure.message,
+            Failure::Reported | Failure::OutputClosed => String::new(),
+        };
+        // An error on standard error has nowhere to be reported.
+        let _ = writeln!(std::io::stderr(), "warning: the status page is not available: {why}");
+        None
+    })
+}
+
+fn nothing_to_watch() -> Failure {
+    Failure::new(Code(kit_system::codes::RUNS_ELSEWHERE), "other processes already run the controllers of all managers")
+}
+
+fn runs_on_its_manager(member: &Address) -> Failure {
+    Failure::new(
+        Code(kit_system::codes::NO_SUCH_MEMBER),
+        format!("the controller of {member} runs on its own machine, not on this one"),
+    )
+}
+
+fn runs_in_another_process(member: &Address) -> Failure {
+    Failure::new(
+        Code(kit_system::codes::RUNS_ELSEWHERE),
+        format!("another process already runs the controller of {member}"),
+    )
+    .with_help("to run it here, stop the other process first")
+}

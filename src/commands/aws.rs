@@ -1,0 +1,38 @@
+//! `kitc aws`: commands that only clusters on EC2 have.
+
+pub(crate) mod export;
+pub(crate) mod iam;
+pub(crate) mod import;
+
+use clap::{Args, Subcommand};
+
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::console::Console;
+
+/// EC2: print IAM policies, adopt existing resources, or export a CloudFormation template
+#[derive(Debug, Args)]
+pub(crate) struct Aws {
+    #[command(subcommand)]
+    command: AwsCommand,
+}
+
+#[derive(Debug, Subcommand)]
+enum AwsCommand {
+    /// Print the IAM policies that a cluster needs, or create its managers' role
+    Iam(iam::Iam),
+    /// Adopt existing EC2 resources into a cluster
+    Import(Box<import::Import>),
+    /// Print a CloudFormation template: the IAM role, the network, the managers' volumes and the first manager, which creates the rest
+    Export(export::CloudFormation),
+}
+
+impl Aws {
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        match self.command {
+            AwsCommand::Iam(command) => command.run(console).await,
+            AwsCommand::Import(command) => command.run(console).await,
+            AwsCommand::Export(command) => command.run(console),
+        }
+    }
+}

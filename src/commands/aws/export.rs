@@ -1,0 +1,153 @@
+//! `kitc aws export`: exports a cluster as a CloudFormation template, which then starts it.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::files;
+use crate::input::Input;
+use crate::output::console::Console;
+
+/// `kitc export cloudformation`, the former name of `kitc aws export`
+#[derive(Debug, Args)]
+pub(crate) struct Export {
+    #[command(subcommand)]
+    tool: Tool,
+}
+
+/// Target tool.
+#[derive(Debug, Subcommand)]
+enum Tool {
+    /// CloudFormation template: the IAM role, the network, the managers' volumes and the first manager, which creates the rest
+    Cloudformation(CloudFormation),
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc aws export cluster.kit -o demo.json
+  aws cloudformation create-stack --stack-name demo --template-body file://demo.json --capabilities CAPABILITY_NAMED_IAM")]
+pub(crate) struct CloudFormation {
+    #[command(flatten)]
+    input: Input,
+
+    /// Read the image from this SSM parameter when the stack is created, such as /aws/service/debian/release/13/latest/amd64
+    #[arg(long, value_name = "NAME")]
+    image_parameter: Option<String>,
+
+    /// Write to this file instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+}
+
+impl Export {
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let Tool::Cloudformation(command) = self.tool;
+        command.run(console)
+    }
+}
+
+impl CloudFormation {
+    /// Compiles the file and writes the template.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let text = format!("{:#}\n", template(&self, console)?);
+        match &self.output {
+            Some(path) => files::write_atomically(path, text.as_bytes())?,
+            None => console.out().write_all(text.as_bytes())?,
+        }
+        Ok(Exit::Success)
+    }
+}
+
+fn cannot(why: impl Into<String>) -> Failure {
+    Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why)
+}
+
+#[cfg(feature = "aws")]
+fn template(options: &CloudFormation, console: &mut Console) -> Result<serde_json::Value, Failure> {
+    use kit_model::{Generation, Token};
+
+    let (graph, mut parameters) = options.input.stack(console)?;
+    let graph = &graph;
+    let kind = &graph.cluster.provider.kind;
+    if kind != kit_aws::PROVIDER {
+        return Err(cannot(format!(
+            "cluster {} runs on {kind}, which CloudFormation does not support",
+            graph.cluster.name
+        )));
+    }
+    let image = kit_aws::StackParameter::of_image(graph, options.image_parameter.as_deref());
+    let image = image.filter(|image| !parameters.iter().any(|other| image.conflicts_with(other)));
+    if image.is_none() && options.image_parameter.is_some() {
+        return Err(cannot("--image-parameter needs several managers, and an image that only groups' machines use"));
+    }
+    parameters.extend(image);
+    let spec = kit_provider::Revision::of(graph)?.spec;
+    // A second stack from the same template fails, because its IAM role has the same name.
+    let uid =
+        kit_system::random::random_uid().map_err(|error| cannot(format!("cannot create a random ID: {error}")))?;
+    let address = spec.seed().map(|seed| seed.address.clone());
+    let seed = address.and_then(|address| {
+        let token = Token::of_generation(&uid, &address, Generation(0));
+        kit_planner::machine_request(&uid, &spec, &address, Generation(0), token)
+    });
+    let seed = seed.ok_or_else(|| cannot("the cluster has no managers: set `leader` in `cluster { … }`"))?;
+    let release = kit_aws::release();
+    let has_program =
+        |seed: &kit_model::MemberSpec| seed.machine.properties.get("kitc").is_some_and(|it| it.as_map().is_some());
+    if release.is_none() && !spec.seed().is_some_and(has_program) {
+        writeln!(
+            console.err(),
+            "warning: the managers boot only if their image has kitc. Otherwise add `kitc = {{ url, sha256 }}` to their machine"
+        )?;
+    }
+    let stack = kit_aws::Stack {
+        graph,
+        spec: &spec,
+        uid: &uid,
+        seed: &seed,
+        release: release.as_ref(),
+        parameters: &parameters,
+    };
+    stack.template().map_err(cannot)
+}
+
+#[cfg(not(feature = "aws"))]
+fn template(_asked: &CloudFormation, _console: &mut Console) -> Result<serde_json::Value, Failure> {
+    Err(cannot(crate::providers::BUILT_WITHOUT_EC2))
+}
+
+#[cfg(feature = "aws")]
+impl Input {
+    /// Compiles the file for a CloudFormation template. Returns the graph with its parameters, and those that the template can ask for.
+    fn stack(&self, console: &mut Console) -> Result<(kit_graph::Graph, Vec<kit_aws::StackParameter>), Failure> {
+        use kit_compiler::ParameterValue;
+
+        use crate::data_sources::DataSourceResolver;
+        use crate::input::Built;
+        use crate::output::findings::Findings;
+
+        let resolver = || DataSourceResolver::new(&self.file, crate::state_directory::default_state_directory());
+        let Built { graph, parameters, .. } = self.built(&mut resolver(), console)?;
+        let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
+        let schema: serde_json::Value = schema.unwrap_or_default();
+        let (mut asked, mut recorded) = (Vec::new(), kit_graph::Properties::new());
+        for ParameterValue { name, value, source: given } in parameters {
+            let compile = |text: &str| {
+                let other = Input::new(self.file.clone(), self.input_args.clone().with(&name, text));
+                let mut resolver = resolver().offline().keeping(String::new(), graph.lookups.clone());
+                Some(other.compile(&mut Findings::default(), &mut resolver)?.graph)
+            };
+            let parameter =
+                kit_aws::StackParameter::of_file(&graph, &name, &value, &schema["properties"][&name], &compile);
+            let parameter = parameter.filter(|it| !asked.iter().any(|other| it.conflicts_with(other)));
+            if given.is_some() || parameter.is_some() {
+                recorded.insert(name, value);
+            }
+            asked.extend(parameter);
+        }
+        Ok((graph.with_parameters(recorded), asked))
+    }
+}

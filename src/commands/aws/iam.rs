@@ -1,0 +1,111 @@
+//! `kitc aws iam`: IAM policies for a cluster on EC2, and its managers' role.
+
+use clap::{Args, ValueEnum};
+use kit_model::Address;
+
+use crate::commands::aws::import::adoption;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::output::console::Console;
+
+/// Print the IAM policies that a cluster on EC2 needs, or create its managers' role
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc aws iam cluster.kit                                  policy for apply, commit and destroy
+  kitc aws iam cluster.kit --of administrator               policy for `kitc aws iam --apply`
+  kitc aws iam cluster.kit --of managers                    policy of the managers' role
+  kitc aws iam cluster.kit --of importer net.vpc=vpc-0123   policy for `kitc aws import`
+  kitc aws iam cluster.kit --apply                          create or update the managers' role
+
+Set up IAM once, as an administrator: `kitc aws iam FILE --apply`. After that, operators need no
+permission to change IAM. Run it again if the file has other instance types. The administrator's
+policy is as strong as full access to the account, unless the file names a permissions boundary:
+aws.Provider { permissions_boundary = \"arn:aws:iam::ACCOUNT:policy/NAME\" }.")]
+pub(crate) struct Iam {
+    #[command(flatten)]
+    input: Input,
+
+    /// With --of importer: the resources to adopt, as for `kitc aws import`
+    #[arg(value_name = "ADDRESS=ID", value_parser = adoption, conflicts_with = "apply")]
+    resources: Vec<(Address, String)>,
+
+    /// Policy to print: operator, administrator, managers or importer
+    #[arg(long, value_name = "WHO", value_enum, default_value_t, hide_possible_values = true)]
+    of: Principal,
+
+    /// Create the managers' role and instance profile, or add missing permissions
+    #[arg(long, conflicts_with = "of")]
+    apply: bool,
+}
+
+/// Holder of a policy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum Principal {
+    /// A user who applies, commits and destroys
+    #[default]
+    Operator,
+    /// A user who creates the managers' role
+    Administrator,
+    /// The managers' machines
+    Managers,
+    /// A user who adopts existing resources
+    Importer,
+}
+
+impl Iam {
+    /// Compiles the file, and prints the policy or creates the role.
+    #[cfg(feature = "aws")]
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        use std::io::Write as _;
+
+        let graph = self.input.graph(console)?;
+        let refused = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
+        let kind = &graph.cluster.provider.kind;
+        if kind != kit_aws::PROVIDER {
+            return Err(refused(format!("cluster {} runs on {kind}, which has no IAM", graph.cluster.name)));
+        }
+        let spec = kit_provider::Revision::of(&graph)?.spec;
+        if self.apply {
+            let line = apply(&spec).await?;
+            writeln!(console.out(), "{line}")?;
+            return Ok(Exit::Success);
+        }
+        if (self.of == Principal::Importer) == self.resources.is_empty() {
+            let why = "--of importer needs the resources to adopt, and other policies take none";
+            return Err(refused(why.to_owned()).with_help("kitc aws iam FILE --of importer net.vpc=vpc-0123"));
+        }
+        let policy = match self.of {
+            Principal::Operator => kit_aws::of_operator(&graph),
+            Principal::Administrator => kit_aws::of_administrator(&spec),
+            Principal::Managers => kit_aws::of_managers(&spec),
+            Principal::Importer => kit_aws::of_importer(&spec, &self.resources).map_err(refused)?,
+        };
+        writeln!(console.out(), "{policy:#}")?;
+        Ok(Exit::Success)
+    }
+
+    /// Reports that this build does not support EC2.
+    #[cfg(not(feature = "aws"))]
+    pub(crate) async fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
+        let Self { input: _, resources: _, of: _, apply: _ } = self;
+        let why = crate::providers::BUILT_WITHOUT_EC2;
+        Err(Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why))
+    }
+}
+
+/// Creates the managers' role and instance profile if they are missing, and adds missing permissions.
+#[cfg(feature = "aws")]
+async fn apply(spec: &kit_model::Spec) -> Result<String, Failure> {
+    use kit_model::Provider as _;
+
+    let refused = |why: String| Failure::new(kit_lang::Code(kit_system::codes::CANNOT_APPLY), why);
+    let provider = kit_aws::AwsProvider::of(&spec.cluster, &spec.provider).map_err(refused)?;
+    let uid = kit_system::random::random_uid().map_err(|error| refused(error.to_string()))?;
+    let provider_error = |error: kit_model::ProviderError| refused(error.to_string());
+    if provider.cluster_claim(&spec.cluster).await.map_err(provider_error)?.is_none() {
+        provider.claim_cluster(&spec.cluster, uid).await.map_err(provider_error)?;
+    }
+    provider.ensure_manager_role(spec).await.map_err(provider_error)?;
+    Ok(format!("the managers of {} have an IAM role with all permissions that they need", spec.cluster))
+}

@@ -1,0 +1,185 @@
+//! `kitc boot`: boots a machine of a cluster, as its boot document describes. `kitc host`: answers requests on a host.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use clap::Args;
+use kit_agent::{BootPaths, SERVICES_SOCKET, Supervision};
+use kit_system::event_log::{EventLog, EventRecord, EventSink};
+use kit_system::machine::{BOOT_DOCUMENT, ENGINE_STATE, boot_document_at};
+
+use crate::cluster::remote;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::interrupt;
+use crate::output::console::Console;
+use crate::output::formats::Format;
+use crate::output::log;
+use crate::output::log::LogOptions;
+use crate::providers::PROVIDERS;
+
+/// Configuration file of the Docker Engine.
+const ENGINE_CONFIG: &str = "/etc/docker/daemon.json";
+
+/// Directory of the SSH host keys.
+const SSH: &str = "/etc/ssh";
+
+/// Directory of systemd units.
+const UNITS: &str = "/etc/systemd/system";
+
+/// Kit's directory in memory.
+const RUN: &str = "/run/kit";
+
+/// Path at which the provider installs this program.
+const PROGRAM: &str = "/usr/local/bin/kitc";
+
+/// Boot a machine of a cluster; machines run this themselves
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Mounts the machine's volume, starts Docker, joins the Swarm and starts the controller. The
+machine's user data runs this command. It is safe to run again: completed steps are skipped.
+Docker is not started if the volume belongs to another machine. Containers without an init system
+run `kitc boot --supervise COMMAND...`, which also keeps the Docker Engine and the controller
+running.")]
+pub(crate) struct Boot {
+    /// Boot document of the machine
+    #[arg(value_name = "FILE", default_value = BOOT_DOCUMENT)]
+    document: PathBuf,
+
+    /// Keep running after the boot and supervise the controller and the Docker Engine, which this command starts
+    #[arg(long, value_name = "COMMAND", num_args = 1.., allow_hyphen_values = true)]
+    supervise: Option<Vec<String>>,
+
+    /// Print the Swarm state on the volume as JSON, for `kitc recover`
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    state: bool,
+
+    /// Print the error of the last boot as JSON, for `kitc apply`
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    last_error: bool,
+
+    /// Restart the Swarm from the Raft state on the volume, as its only manager, for `kitc recover --force-new-cluster`
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    force_new_cluster: bool,
+
+    /// Run the stateful service of this machine and report its health
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    service: bool,
+
+    /// Report rebalance recommendations of this spot instance to the managers
+    #[arg(long, hide = true, conflicts_with = "supervise")]
+    rebalance: bool,
+
+    /// Output format: human or json (one object per line)
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    format: Format,
+
+    #[command(flatten)]
+    log: LogOptions,
+}
+
+impl Boot {
+    /// Boots the machine.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        self.log.start(console.color_err());
+        let paths = paths(self.document.clone())?;
+        let directory = self.document.parent().unwrap_or(Path::new("."));
+        let events = BootEvents { shown: log::events(self.format), file: EventLog::in_directory(directory) };
+        if let Some(engine) = self.supervise {
+            let word = |path: &Path| path.display().to_string();
+            let format = match self.format {
+                Format::Human => "human",
+                Format::Json => "json",
+            };
+            let (program, document) = (word(&paths.program), word(&self.document));
+            let boot = [&program, "boot", &document, "--format", format];
+            return supervise(engine, boot.map(str::to_owned).to_vec(), &self.document, events).await;
+        }
+        if self.service {
+            kit_agent::run_service(&paths, Arc::new(events), interrupt::received()).await?;
+            return Ok(Exit::Success);
+        }
+        if self.rebalance {
+            match kit_agent::report_rebalance(&paths, &PROVIDERS).await? {}
+        }
+        if self.last_error {
+            writeln!(console.out(), "{}", serde_json::json!(kit_agent::last_boot_error(&paths)))?;
+            return Ok(Exit::Success);
+        }
+        if self.state {
+            let state = kit_agent::manager_state(&paths).await?;
+            writeln!(console.out(), "{}", serde_json::json!(state))?;
+            return Ok(Exit::Success);
+        }
+
+        let booted =
+            kit_agent::boot_machine(&paths, &PROVIDERS, self.force_new_cluster, &events, interrupt::received());
+        if booted.await?.is_some() {
+            return Ok(Exit::Success);
+        }
+        let _ = writeln!(std::io::stderr(), "interrupted; run the same command again to continue");
+        Ok(Exit::Problem)
+    }
+}
+
+/// Answer requests on a host; Kit runs this itself over SSH
+#[derive(Debug, Args)]
+pub(crate) struct Host {}
+
+impl Host {
+    /// Answers the requests on standard input.
+    pub(crate) async fn run(self) -> Result<Exit, Failure> {
+        let paths = paths(BOOT_DOCUMENT.into())?;
+        kit_ssh::serve_host(&paths, std::io::stdin().lock(), std::io::stdout()).await?;
+        Ok(Exit::Success)
+    }
+}
+
+/// Returns the paths on this machine.
+fn paths(document: PathBuf) -> Result<BootPaths, Failure> {
+    Ok(BootPaths {
+        document,
+        state: ENGINE_STATE.into(),
+        engine_config: ENGINE_CONFIG.into(),
+        ssh: SSH.into(),
+        console: "/dev/console".into(),
+        units: UNITS.into(),
+        run: RUN.into(),
+        socket: remote::engine_of_this_machine()?.socket().to_owned(),
+        program: std::env::current_exe().unwrap_or_else(|_| PROGRAM.into()),
+    })
+}
+
+/// Runs as the first process of a machine until it receives a signal.
+async fn supervise(
+    engine: Vec<String>,
+    boot: Vec<String>,
+    document: &Path,
+    events: BootEvents,
+) -> Result<Exit, Failure> {
+    let supervision = Supervision {
+        socket: SERVICES_SOCKET.into(),
+        engine,
+        boot,
+        // The boot itself reports an unreadable document.
+        address: boot_document_at(document).ok().flatten().map(|document| document.address),
+        events: Arc::new(events),
+    };
+
+    kit_agent::supervise(supervision, interrupt::received()).await?;
+    Ok(Exit::Success)
+}
+
+/// Shows events, and writes them to the machine's file of events.
+struct BootEvents {
+    shown: Arc<dyn EventSink>,
+    file: EventLog,
+}
+
+impl EventSink for BootEvents {
+    fn event(&self, event: &EventRecord) {
+        self.shown.event(event);
+        self.file.event(event);
+    }
+}

@@ -1,0 +1,102 @@
+//! `kitc commit`: changes a running cluster without waiting.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_lang::Code;
+use kit_model::RevisionId;
+use kit_provider::Revision;
+
+use crate::cluster::ClusterArgs;
+use crate::cluster::committed::RefreshArgs;
+use crate::cluster::notices::{update_permissions, warn_if_on_hold};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::output::console::Console;
+use crate::output::progress::ProgressLine;
+use crate::output::{confirm, plan};
+
+/// Change a running cluster without waiting
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc commit cluster.kit --set size=7
+  kitc commit cluster.kit --base 3f9a01 --yes      fail if the committed revision changed
+
+`kitc commit FILE` changes a running cluster without waiting; use it in pipelines.
+`kitc apply FILE` creates or changes a cluster and waits until it is up to date.")]
+pub(crate) struct Commit {
+    #[command(flatten)]
+    pub(crate) input: Input,
+
+    #[command(flatten)]
+    pub(crate) cluster_args: ClusterArgs,
+
+    #[command(flatten)]
+    pub(crate) keep: RefreshArgs,
+
+    /// Fail unless this revision is committed now; the first digits of its hash are enough
+    #[arg(long, value_name = "REVISION")]
+    pub(crate) base: Option<String>,
+
+    /// Allow drains that may end a service permanently, such as one with a restart limit
+    #[arg(long)]
+    pub(crate) allow_outage: bool,
+
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+}
+
+impl Commit {
+    /// Shows the plan, prompts and commits the new revision.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let compiled = self.input.for_cluster(&self.cluster_args, &self.keep, console).await?;
+        let graph = &compiled.graph;
+        let revision = Revision::of(graph)?;
+        let operator = self.cluster_args.existing(graph).await?;
+        let planned = operator.dry_run(&revision).await?;
+        compiled.check_base_revision(&planned)?;
+        plan::write(&planned, &compiled.parameters, console)?;
+        compiled.warn(console);
+        let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
+        if let Some(wanted) = &self.base {
+            self.same(wanted, &base)?;
+        }
+        plan::refused(&planned)?;
+        if !self.allow_outage {
+            planned.check_services()?;
+        }
+        if base == revision.spec.revision {
+            writeln!(console.out(), "revision {} is already committed", base.short())?;
+            if self.yes {
+                update_permissions(&operator, &revision.spec, console).await?;
+            }
+            return Ok(Exit::Success);
+        }
+        confirm::confirm(console, "Commit these changes?", self.yes)?;
+        update_permissions(&operator, &revision.spec, console).await?;
+        self.cluster_args.store_key(graph).await?;
+        operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
+        let changed = operator.commit(&base, &revision, &ProgressLine::new()).await?;
+        if planned.may_end_services() {
+            operator.allow_ending_services(&revision.spec).await?;
+        }
+        self.cluster_args.remember_file(&graph.cluster.name, self.input.file());
+        writeln!(console.out(), "committed revision {} (was {})", changed.now.value.revision.short(), base.short())?;
+        warn_if_on_hold(&operator, planned.paused.as_deref(), &self.cluster_args, console).await?;
+        Ok(Exit::Success)
+    }
+
+    fn same(&self, wanted: &str, base: &RevisionId) -> Result<(), Failure> {
+        let digits = wanted.strip_prefix("sha256:").unwrap_or(wanted);
+        if !digits.is_empty() && base.as_str().trim_start_matches("sha256:").starts_with(digits) {
+            return Ok(());
+        }
+        Err(Failure::new(
+            Code(kit_system::codes::BASE_MOVED),
+            format!("--base expects revision {wanted}, but revision {} is committed", base.short()),
+        )
+        .with_help("`kitc history` lists the changes since then; run `kitc plan FILE` again before you commit"))
+    }
+}

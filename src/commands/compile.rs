@@ -1,0 +1,99 @@
+//! `kitc compile`: prints the resource graph of a file.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use clap::Args;
+use kit_lang::SourceId;
+
+use super::graph::{Draw, Language};
+use crate::data_sources::DataSourceResolver;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::input::{Built, Input};
+use crate::output::console::Console;
+use crate::output::findings::Findings;
+use crate::output::formats;
+use crate::output::formats::DiagnosticArgs;
+use crate::state_directory::default_state_directory;
+use crate::{codes, files};
+
+/// Print the resource graph of a file as JSON, or draw it
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc compile cluster.kit --set size=5
+  kitc compile cluster.kit --params production.toml -o graph.json
+  kitc compile cluster.kit --metadata snapshot.json --pretty
+  kitc compile cluster.kit --draw dot | dot -Tsvg > cluster.svg
+  kitc compile cluster.kit --schema > parameters.schema.json
+  kitc compile cluster.kit -o graph.json --deny warnings --format github
+
+The same input gives the same bytes.
+
+Precedence of parameters, highest first: --secret, --set, environment variables KIT_PARAM_NAME,
+--params (later files override earlier ones), defaults in the file.")]
+pub(crate) struct Compile {
+    #[command(flatten)]
+    input: Input,
+
+    /// Write to this file instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    output: Option<PathBuf>,
+
+    /// Indent the JSON
+    #[arg(long)]
+    pretty: bool,
+
+    /// Print a JSON Schema of the file's parameters instead of the graph
+    #[arg(long, conflicts_with = "pretty")]
+    schema: bool,
+
+    /// Draw the graph for dot (Graphviz) or mermaid, without a network: data sources have placeholder values, unless --metadata gives them
+    #[arg(long, value_name = "FORMAT", value_enum, hide_possible_values = true, conflicts_with_all = ["pretty", "schema", "format", "deny"])]
+    draw: Option<Language>,
+
+    #[command(flatten)]
+    reporting: DiagnosticArgs,
+}
+
+impl Compile {
+    /// Compiles the file and writes the graph or the schema.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        if let Some(format) = self.draw {
+            return Draw { input: self.input, format, output: self.output }.run(console);
+        }
+        if self.output.is_none() && !self.reporting.is_for_people() {
+            let what = "--format writes diagnostics to standard output, where the graph would go too";
+            return Err(
+                Failure::wrong_usage(codes::OUTPUT_TWICE, what).with_help("add -o FILE to write the graph to a file")
+            );
+        }
+        let mut findings = Findings::default();
+        let result = if self.schema { self.input.schema(&mut findings) } else { self.graph(&mut findings) };
+        if let Some((_, root)) = result {
+            self.reporting.add_warnings(root, &mut findings);
+        }
+        self.reporting.judge(&mut findings);
+        // Success prints no summary for people.
+        if !self.reporting.is_for_people() {
+            self.reporting.write(std::slice::from_ref(&findings), console)?;
+        } else if !findings.diagnostics.is_empty() {
+            formats::show(&findings, console);
+        }
+        let Some((bytes, _)) = result.filter(|_| !findings.has_errors()) else { return Err(Failure::Reported) };
+        match &self.output {
+            Some(path) => files::write_atomically(path, &bytes)?,
+            None => console.out().write_all(&bytes)?,
+        }
+        Ok(Exit::Success)
+    }
+
+    fn graph(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
+        let mut resolver = DataSourceResolver::new(&self.input.file, default_state_directory());
+        let Built { graph, bytes, root, .. } = self.input.compile(findings, &mut resolver)?;
+        let bytes = if self.pretty { graph.to_pretty_string().into_bytes() } else { bytes };
+        // The process ends soon; freeing a large graph would only cost time.
+        std::mem::forget(graph);
+        Some((bytes, root))
+    }
+}

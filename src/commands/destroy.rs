@@ -1,0 +1,122 @@
+//! `kitc destroy`: terminates the machines of a cluster and deletes its resources.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+
+use clap::Args;
+use kit_lang::Code;
+use kit_model::{SnapshotId, VolumeId};
+use kit_operator::{DestroyPlan, Operator};
+
+use crate::cluster::AnyCluster;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::interrupt;
+use crate::output::confirm;
+use crate::output::console::Console;
+use crate::output::printable::printable;
+use crate::output::progress::ProgressLine;
+
+/// Destroy a cluster; volumes are kept unless you list them
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc destroy cluster.kit                         show the plan, prompt, keep all volumes
+  kitc destroy cluster.kit --yes demo              the same without a prompt
+  kitc destroy cluster.kit --volumes vol-1,vol-2   also delete these volumes with all their data
+
+`kitc apply FILE` starts the cluster again on the volumes that were kept.")]
+pub(crate) struct Destroy {
+    #[command(flatten)]
+    cluster: AnyCluster,
+
+    /// Skip the confirmation prompt; NAME must be the cluster's name
+    #[arg(long, short, value_name = "NAME", alias = "name")]
+    yes: Option<String>,
+
+    /// IDs of volumes to delete, with all their data
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    volumes: Vec<String>,
+}
+
+impl Destroy {
+    /// Shows the plan, prompts and destroys the cluster.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let operator = self.cluster.operator(console).await?;
+        let name = operator.connection.cluster();
+        if let Some(other) = self.yes.as_ref().filter(|yes| *yes != name) {
+            return Err(Failure::new(
+                Code(kit_system::codes::NOT_NAMED),
+                format!("the cluster is {name}, but --yes names {}", printable(other)),
+            ));
+        }
+        let desired_revision = self.cluster.desired_revision(&operator, console).await?;
+        let spec = &desired_revision.revision.spec;
+        let volumes: BTreeSet<VolumeId> = self.volumes.iter().map(|id| VolumeId::from(id.as_str())).collect();
+        let planned = operator.plan_destruction(spec, &volumes).await?;
+        write(name, &planned, &operator, console)?;
+        confirm::confirm_by_name(console, &format!("Destroy {}?", printable(name)), name, self.yes.as_deref())?;
+        let shown = ProgressLine::new();
+        let destroyed = interrupt::or_fail(operator.destroy(spec, &volumes, &shown)).await;
+        shown.finish();
+        let destroyed = destroyed??;
+        let summary = format!(
+            "{} is destroyed: {} machines terminated, {} volumes deleted, {} kept",
+            printable(name),
+            destroyed.machines,
+            destroyed.removed.len(),
+            destroyed.kept.len()
+        );
+        writeln!(console.out(), "{}", operator.translate(&summary))?;
+        for kept in &destroyed.kept {
+            writeln!(console.out(), "  kept {}", printable(kept.as_str()))?;
+        }
+        Ok(Exit::Success)
+    }
+}
+
+/// `1 machine`, `2 machines`.
+fn count(number: usize, what: &str) -> String {
+    format!("{number} {what}{}", if number == 1 { "" } else { "s" })
+}
+
+/// Maximum number of lines in the plan.
+const MAX_LINES: usize = 40;
+
+/// Prints the plan: everything that is deleted, and the volumes that are kept.
+fn write(name: &str, planned: &DestroyPlan, operator: &Operator, console: &mut Console) -> Result<(), Failure> {
+    let out = console.out();
+    let summary = format!(
+        "Destroy cluster {}: delete {}, {} and {}; keep {}",
+        printable(name),
+        count(planned.machines.len(), "machine"),
+        count(planned.resources.len(), "resource"),
+        count(planned.removed.len(), "volume"),
+        count(planned.kept.len(), "volume"),
+    );
+    writeln!(out, "{}", operator.translate(&summary))?;
+    let machines = planned.machines.iter().map(|(address, id)| format!("- {address:<16} machine {id}"));
+    let resources = planned.resources.iter().map(|address| format!("- {address:<16} resource"));
+    let retired = |id: &VolumeId| if planned.retired.contains(id) { " (no longer used)" } else { "" };
+    let removed = planned.removed.iter();
+    let removed = removed.map(|(address, id)| format!("- {address:<16} volume {id}{} WITH ALL ITS DATA", retired(id)));
+    let kept = planned.kept.iter();
+    let kept = kept.map(|(address, id)| format!("  {address:<16} volume {id}{} is kept", retired(id)));
+    let lines: Vec<String> = removed.chain(resources).chain(kept).chain(machines).collect();
+    for line in lines.iter().take(MAX_LINES) {
+        writeln!(out, "  {}", printable(&operator.translate(line)))?;
+    }
+    if lines.len() > MAX_LINES {
+        writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;
+    }
+    if !planned.snapshots.is_empty() {
+        writeln!(out, "Kit does not delete snapshots. These keep the data and the secrets of their volumes:")?;
+    }
+    for (address, snapshots) in &planned.snapshots {
+        let ids = Vec::from_iter(snapshots.iter().map(SnapshotId::as_str)).join(", ");
+        writeln!(out, "    {}", printable(&format!("{address:<16} {ids}")))?;
+    }
+    if let Some(why) = &planned.snapshots_unknown {
+        writeln!(out, "Kit does not delete snapshots, and cannot list them: {}", printable(why))?;
+    }
+    Ok(())
+}

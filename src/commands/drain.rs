@@ -1,0 +1,62 @@
+//! `kitc drain`: moves the tasks of a node to other nodes.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use clap::Args;
+use kit_model::{Address, Availability};
+
+use crate::cluster::{ClusterArgs, instead_of_file};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::console::Console;
+use crate::output::printable::printable_line;
+
+/// Move the tasks of a node to other nodes, and give it no new ones
+#[derive(Debug, Args)]
+#[command(after_help = "Kit still repairs a drained node. Run `kitc pause` before you stop its machine or Docker.
+
+Examples:
+  kitc drain workers.3
+  kitc drain workers.3 --undo")]
+pub(crate) struct Drain {
+    /// Node to drain, such as workers.3
+    #[arg(value_name = "ADDRESS")]
+    address: String,
+
+    /// Let the node accept tasks again
+    #[arg(long)]
+    undo: bool,
+
+    /// Fail if its tasks do not run elsewhere after this time
+    #[arg(long, value_name = "DURATION", default_value = "5min", value_parser = crate::input::arguments::duration)]
+    timeout: Duration,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+}
+
+impl Drain {
+    /// Sets the node's availability, and waits until its tasks run elsewhere.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let operator = self.cluster_args.operator().await?;
+        let address = Address::from(self.address.as_str());
+        let wanted = if self.undo { Availability::Active } else { Availability::Drain };
+        let unplaced = operator
+            .set_availability(&address, wanted, self.timeout)
+            .await
+            .map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+        for shortage in unplaced {
+            writeln!(console.err(), "warning: {}", printable_line(&shortage.to_string()))?;
+        }
+        if self.undo {
+            writeln!(console.out(), "{address} accepts tasks")?;
+        } else {
+            let quoted = shlex::try_quote(&self.address).unwrap_or_default();
+            let undo =
+                self.cluster_args.complete(&format!("kitc drain {quoted} --undo"), operator.connection.cluster(), None);
+            writeln!(console.out(), "{address} is drained; it accepts tasks again after `{undo}`")?;
+        }
+        Ok(Exit::Success)
+    }
+}

@@ -1,0 +1,120 @@
+//! `kitc events`: prints the events of a cluster's controllers.
+
+use std::io::Write as _;
+use std::time::Duration;
+
+use clap::Args;
+use kit_lang::Code;
+use kit_operator::{CopiedFiles, Route};
+use kit_system::event_log::{EVENTS, EventReader, EventRecord, FORMER_EVENTS};
+
+use crate::cluster::AnyCluster;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::interrupt;
+use crate::output::console::Console;
+use crate::output::event_text;
+use crate::output::formats::Format;
+
+/// Show the events of a cluster's controllers
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc events --last 50
+  kitc events --follow --format json")]
+pub(crate) struct Events {
+    #[command(flatten)]
+    cluster: AnyCluster,
+
+    /// Continue with new events until Ctrl-C
+    #[arg(long, short)]
+    follow: bool,
+
+    /// Show only this many of the newest events
+    #[arg(long, value_name = "COUNT")]
+    last: Option<usize>,
+
+    /// Output format: human or json (one object per line)
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    format: Format,
+}
+
+/// Interval between reads of local logs with `--follow`.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Interval between reads of logs on other machines, which are copied each time.
+const REMOTE_POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Events {
+    /// Prints the events.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let operator = self.cluster.operator(console).await?;
+        let connection = &operator.connection;
+        let elsewhere = connection.route().reaches_other_machines();
+        if connection.route() == Route::ProviderOnly {
+            let why = "each manager keeps its own events, and this machine cannot reach the managers";
+            return Err(Failure::new(Code(kit_system::codes::NOT_REACHABLE), why.to_owned())
+                .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
+        }
+        let brought = if elsewhere { Some(CopiedFiles::create().map_err(unreadable_events)?) } else { None };
+        let mut reader = match &brought {
+            Some(brought) => EventReader::of(brought.members()),
+            None => EventReader::new(connection.directory()),
+        };
+        let mut others = EventReader::of_other_managers(connection.directory());
+        let mut new_events = async || -> Result<Vec<EventRecord>, Failure> {
+            if let Some(brought) = &brought {
+                let copy = async {
+                    let members = operator.remote_managers().await;
+                    operator.bring(brought, &members, &[EVENTS, FORMER_EVENTS]).await
+                };
+                let outcome = interrupt::or_fail(copy).await?;
+                // Events that were copied before are shown while a manager does not answer.
+                if let Err(why) = outcome
+                    && brought.is_empty()
+                {
+                    return Err(Failure::new(Code(kit_system::codes::NOT_REACHABLE), why));
+                }
+            }
+            let mut events = reader.new_events()?;
+            if brought.is_none() {
+                events.extend(others.new_events()?);
+                events.sort_by_key(|event| event.wall_ms);
+            }
+            Ok(events)
+        };
+        let mut events = new_events().await?;
+        if let Some(last) = self.last {
+            events.drain(..events.len().saturating_sub(last));
+        }
+        loop {
+            for event in &events {
+                match self.format {
+                    Format::Human => {
+                        let line = event_text::line(event, console.color_out());
+                        writeln!(console.out(), "{line}")?;
+                    }
+                    Format::Json => {
+                        let line = serde_json::to_string(event).map_err(std::io::Error::from)?;
+                        writeln!(console.out(), "{line}")?;
+                    }
+                }
+            }
+            console.flush()?;
+            if !self.follow {
+                return Ok(Exit::Success);
+            }
+            let pause = tokio::time::sleep(if elsewhere { REMOTE_POLL_INTERVAL } else { POLL_INTERVAL });
+            if interrupt::or_fail(pause).await.is_err() {
+                return Ok(Exit::Success);
+            }
+            events = new_events().await?;
+        }
+    }
+}
+
+fn unreadable_events(error: std::io::Error) -> Failure {
+    Failure::new(
+        Code(kit_system::codes::STATE_UNREADABLE),
+        format!("cannot create a directory for the events: {error}"),
+    )
+}

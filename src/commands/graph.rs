@@ -1,0 +1,54 @@
+//! `kitc compile --draw`, and its former name `kitc graph`: draws the resource graph of a file.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use kit_graph::draw;
+
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::files;
+use crate::input::Input;
+use crate::output::console::Console;
+
+/// Draw the resource graph of a file
+#[derive(Debug, Args)]
+pub(crate) struct Draw {
+    #[command(flatten)]
+    pub(super) input: Input,
+
+    /// Output format: dot (Graphviz) or mermaid
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    pub(super) format: Language,
+
+    /// Write to this file instead of standard output
+    #[arg(short, long, value_name = "FILE")]
+    pub(super) output: Option<PathBuf>,
+}
+
+/// Output format of a drawing.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(super) enum Language {
+    /// Graphviz
+    #[default]
+    Dot,
+    /// Mermaid, for Markdown
+    Mermaid,
+}
+
+impl Draw {
+    /// Compiles the file and writes the drawing.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let graph = self.input.offline_graph(console)?.0;
+        let drawing = match self.format {
+            Language::Dot => draw::dot(&graph),
+            Language::Mermaid => draw::mermaid(&graph),
+        };
+        match &self.output {
+            Some(path) => files::write_atomically(path, drawing.as_bytes())?,
+            None => console.out().write_all(drawing.as_bytes())?,
+        }
+        Ok(Exit::Success)
+    }
+}

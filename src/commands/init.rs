@@ -1,0 +1,274 @@
+//! `kitc init`: creates a cluster file from a template.
+
+use std::io::{BufRead, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use kit_compiler::Sources;
+use kit_lang::SourceId;
+use kit_lang::ast::Decl;
+
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::files::exists;
+use crate::output::console::Console;
+use crate::output::findings::Findings;
+use crate::output::formats;
+use crate::output::printable::printable;
+use crate::{codes, files};
+
+/// Create a cluster file from a template
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc init                                     prompt for the template and the name
+  kitc init --template sim                      three managers and a worker on the simulated cloud
+  kitc init shop.kit --template aws --name shop
+
+Templates: one-node (one machine for development), sim, docker and aws (three managers and
+workers), ssh (three hosts that you have), zones (workers in several zones), zookeeper, etcd.
+Existing files are not overwritten.")]
+pub(crate) struct Init {
+    /// File to create; - writes to standard output
+    #[arg(value_name = "FILE", default_value = "cluster.kit")]
+    file: PathBuf,
+
+    /// Template: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd
+    #[arg(long, value_name = "TEMPLATE", value_enum, hide_possible_values = true)]
+    template: Option<Template>,
+
+    /// Name of the cluster
+    #[arg(long, value_name = "NAME")]
+    name: Option<String>,
+}
+
+/// Templates for new files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Template {
+    /// One machine for development
+    OneNode,
+    /// Three managers and a worker on the simulated cloud
+    Sim,
+    /// Three managers and a worker in Docker containers
+    Docker,
+    /// Three managers and a worker on Amazon EC2
+    Aws,
+    /// Three managers on hosts that you reach over SSH
+    Ssh,
+    /// Workers in several zones
+    Zones,
+    /// A ZooKeeper ensemble
+    Zookeeper,
+    /// An etcd ensemble
+    Etcd,
+}
+
+impl Template {
+    /// Returns the text of the template, which is one of the tested examples.
+    fn text(self) -> &'static str {
+        match self {
+            Template::OneNode => include_str!("../../examples/one-node.kit"),
+            Template::Sim => include_str!("../../examples/swarm-sim.kit"),
+            Template::Docker => include_str!("../../examples/swarm-docker.kit"),
+            Template::Aws => include_str!("../../examples/swarm-aws.kit"),
+            Template::Ssh => include_str!("../../examples/swarm-ssh.kit"),
+            Template::Zones => include_str!("../../examples/swarm-zones.kit"),
+            Template::Zookeeper => include_str!("../../examples/zookeeper.kit"),
+            Template::Etcd => include_str!("../../examples/etcd.kit"),
+        }
+    }
+}
+
+impl Init {
+    /// Prompts for missing options if standard input is a terminal, and writes the file.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let is_output = self.file == Path::new(files::STANDARD_INPUT);
+        if self.file.exists() && !is_output {
+            return Err(exists(&self.file));
+        }
+        let NewFile { text, findings, root } = match self.template {
+            Some(template) => self.new_file(template, self.name.as_deref()),
+            None if std::io::stdin().is_terminal() => {
+                console.flush()?;
+                let input = &mut std::io::stdin().lock();
+                let template = prompt_for_template(input, console.err())?;
+                self.asked(template, input, console)?
+            }
+            None => {
+                return Err(Failure::wrong_usage(
+                    codes::NO_TEMPLATE,
+                    "a template is needed, and standard input is not a terminal",
+                )
+                .with_help(PASS_IT));
+            }
+        };
+        if findings.has_errors() {
+            // The templates have no errors, so the name is invalid.
+            formats::show(&findings, console);
+            return Ok(Exit::Problem);
+        }
+        if is_output {
+            console.out().write_all(text.as_bytes())?;
+            return Ok(Exit::Success);
+        }
+        files::write_new(&self.file, text.as_bytes())?;
+        let shown = files::display_path(&self.file);
+        let given: String =
+            required_parameters(&findings.sources, root).iter().map(|name| format!(" --set {name}=…")).collect();
+        let file = shlex::try_quote(&shown).map_or_else(|_| shown.clone(), |quoted| quoted.into_owned());
+        writeln!(console.out(), "created {shown}. Next steps:\n  kitc check {file}\n  kitc simulate {file}{given}")?;
+        Ok(Exit::Success)
+    }
+
+    /// Returns the template with this cluster name, and its diagnostics.
+    fn new_file(&self, template: Template, name: Option<&str>) -> NewFile {
+        let text = named(template.text(), name);
+        let mut findings = Findings::default();
+        let root = findings.sources.add(files::display_path(&self.file), text.as_str());
+        let found = kit_compiler::check(&mut findings.sources, root);
+        findings.diagnostics.extend(found.diagnostics);
+        NewFile { text, findings, root }
+    }
+
+    /// Returns the template with a cluster name from a prompt. Prompts again if the name is invalid.
+    fn asked(&self, template: Template, input: &mut impl BufRead, console: &mut Console) -> Result<NewFile, Failure> {
+        let question = "Cluster name (empty for the template's default): ";
+        let mut new_file = self.new_file(template, self.name.as_deref());
+        for _ in 0..MAX_PROMPTS {
+            if self.name.is_some() {
+                break;
+            }
+            let name = ask(input, console.err(), question)?;
+            new_file = self.new_file(template, (!name.is_empty()).then_some(name.as_str()));
+            if !new_file.findings.has_errors() {
+                break;
+            }
+            formats::show(&new_file.findings, console);
+            let _ = writeln!(console.err());
+        }
+        if new_file.findings.has_errors() && self.name.is_none() {
+            // The errors were printed after each answer.
+            return Err(Failure::Reported);
+        }
+        Ok(new_file)
+    }
+}
+
+/// Text of a new file, with its diagnostics.
+struct NewFile {
+    text: String,
+    findings: Findings,
+    root: SourceId,
+}
+
+/// Suggested fix for a missing template.
+const PASS_IT: &str = "add --template NAME: one-node, sim, docker, aws, ssh, zones, zookeeper or etcd";
+
+/// Maximum number of attempts to answer a prompt.
+const MAX_PROMPTS: u32 = 3;
+
+/// Sets the cluster name in a template: the default of its parameter `name`.
+fn named(template: &str, name: Option<&str>) -> String {
+    let Some(name) = name else { return template.to_owned() };
+    let escaped = name.replace('\\', "\\\\").replace('"', "\\\"").replace("${", "\\${");
+    let lines = template.split_inclusive('\n').map(|line| match line.strip_prefix("param name: string = \"") {
+        Some(rest) => match rest.split_once('"') {
+            Some((_, after)) => format!("param name: string = \"{escaped}\"{after}"),
+            None => line.to_owned(),
+        },
+        None => line.to_owned(),
+    });
+    lines.collect()
+}
+
+fn prompt_for_template(input: &mut impl BufRead, err: &mut impl Write) -> Result<Template, Failure> {
+    let mut question = "Templates:\n".to_owned();
+    let all = Template::value_variants();
+    for (number, template) in all.iter().enumerate() {
+        let Some(value) = template.to_possible_value() else { continue };
+        let help = value.get_help().map(ToString::to_string).unwrap_or_default();
+        question.push_str(&format!("  {}  {:<10} {help}\n", number + 1, value.get_name()));
+    }
+    question.push_str("Number or name: ");
+    let mut none = String::new();
+    for _ in 0..MAX_PROMPTS {
+        let answer = ask(input, err, &question)?;
+        if let Some(template) = template_of(&answer) {
+            return Ok(template);
+        }
+        none = format!("unknown template `{}`", printable(&answer));
+        question = format!("{none}. Number from 1 to {}, or name: ", all.len());
+    }
+    Err(Failure::new(codes::NO_TEMPLATE, none).with_help(PASS_IT))
+}
+
+/// Returns the template that an answer selects by number or name.
+fn template_of(answer: &str) -> Option<Template> {
+    let by_number = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+    let numbered = by_number.and_then(|index| Template::value_variants().get(index).copied());
+    numbered.or_else(|| Template::from_str(answer, true).ok())
+}
+
+/// Returns the parameters without a default.
+fn required_parameters(sources: &Sources, root: SourceId) -> Vec<String> {
+    let parsed = kit_lang::parse(sources.get(root).map_or("", |source| source.text.as_str()));
+    let params = parsed.file().declarations().filter_map(|one| match one {
+        Decl::Param(param) if param.default().is_none() => param.name().map(|name| name.text().to_owned()),
+        _ => None,
+    });
+    params.collect()
+}
+
+fn ask(input: &mut impl BufRead, err: &mut impl Write, question: &str) -> Result<String, Failure> {
+    // An error on standard error has nowhere to be reported.
+    let _ = write!(err, "{question}").and_then(|()| err.flush());
+    let mut answer = String::new();
+    let read = input
+        .read_line(&mut answer)
+        .map_err(|error| Failure::new(codes::NO_TEMPLATE, format!("cannot read the answer: {error}")))?;
+    if read == 0 {
+        return Err(Failure::new(codes::NO_TEMPLATE, "cannot read the answer: end of input").with_help(PASS_IT));
+    }
+    Ok(answer.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_template_checks_is_laid_out_and_takes_a_name() {
+        for template in Template::value_variants() {
+            let text = named(template.text(), Some("shop-7"));
+            assert!(text.contains("param name: string = \"shop-7\"\n"), "{template:?}");
+            assert_eq!(kit_lang::format(&text).as_deref(), Ok(text.as_str()), "{template:?}");
+            let mut sources = kit_compiler::Sources::new();
+            let root = sources.add("cluster.kit", text);
+            assert_eq!(kit_compiler::check(&mut sources, root).diagnostics, [], "{template:?}");
+        }
+        assert!(named("param name: string = \"a\"\n", Some("\"${x}\\")).contains("\"\\\"\\${x}\\\\\""));
+    }
+
+    #[test]
+    fn invalid_answer_repeats_the_prompt_a_few_times() {
+        let answers = |text: &str| {
+            let mut shown = Vec::new();
+            let found = prompt_for_template(&mut text.as_bytes(), &mut shown);
+            (found.ok(), String::from_utf8(shown).unwrap().matches("or name: ").count())
+        };
+        assert_eq!(answers("2\n"), (Some(Template::Sim), 1));
+        assert_eq!(answers("9\n0\nAWS\n"), (Some(Template::Aws), 3));
+        assert_eq!(answers("a\nb\nc\n2\n"), (None, 3));
+        assert_eq!(answers("a\n"), (None, 2));
+    }
+
+    #[test]
+    fn required_parameters_are_listed() {
+        let of = |template: Template| {
+            let mut sources = Sources::new();
+            let root = sources.add("cluster.kit", template.text());
+            required_parameters(&sources, root)
+        };
+        assert_eq!(of(Template::Aws), ["ssh_key", "admins"]);
+        assert_eq!(of(Template::Sim), Vec::<String>::new());
+    }
+}

@@ -1,0 +1,134 @@
+//! `kitc lock`: fetches remote modules and pins their hashes.
+
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use kit_loader::{Change, Disk, Fetcher, LOCK_NAME, Limits, Locking};
+
+use crate::exit::Exit;
+use crate::failure::{CodedFailure, Failure};
+use crate::output::console::Console;
+use crate::output::findings::Findings;
+use crate::output::formats;
+use crate::output::printable::printable;
+use crate::{codes, files};
+
+/// Fetch and pin the remote modules that a file uses
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc lock cluster.kit                               fetch and pin new modules
+  kitc lock cluster.kit --update                      update all modules
+  kitc lock cluster.kit --update=https://host/a.kit   update one module
+  kitc lock cluster.kit --verify                      fetch all modules again and compare them
+  kitc lock cluster.kit --offline                     check that all modules are pinned
+
+Commit kit.lock and the copies in kit.modules to version control. They are in the directory of
+FILE. No other command fetches modules. Trusted certificate authorities are those of this machine,
+or those in SSL_CERT_FILE.")]
+pub(crate) struct Lock {
+    /// File whose modules are pinned, including indirect ones
+    #[arg(value_name = "FILE")]
+    file: PathBuf,
+
+    /// Update the module at this URL, or all modules without a URL; may be repeated
+    #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true, default_missing_value = "", conflicts_with_all = ["verify", "offline"])]
+    update: Vec<String>,
+
+    /// Fetch all modules again and compare them with the pinned hashes; change nothing
+    #[arg(long, conflicts_with = "offline")]
+    verify: bool,
+
+    /// Use no network; fail if a module is not pinned
+    #[arg(long)]
+    offline: bool,
+
+    /// Also trust the certificate authorities in this PEM file
+    #[arg(long, value_name = "FILE")]
+    ca: Option<PathBuf>,
+}
+
+impl Lock {
+    /// Pins the modules of the file. Writes nothing unless all of them are available.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        if self.file == Path::new(files::STANDARD_INPUT) {
+            return Err(Failure::wrong_usage(codes::NOT_FOUND, "cannot write a lock file for standard input"));
+        }
+        let mut locking = Locking::for_root(&self.file, self.fetcher()?).map_err(refused)?;
+        if self.verify {
+            locking = locking.verifying();
+        } else if !self.update.is_empty() {
+            locking = locking.updating(self.update.iter().filter(|address| !address.is_empty()).cloned());
+        }
+        let mut findings = Findings::default();
+        let (root, unreadable) = crate::input::load::load(&self.file, &mut findings.sources);
+        findings.diagnostics.extend(unreadable);
+        if !findings.has_errors() {
+            let found = kit_loader::load(&mut findings.sources, root, Some(&self.file), &Disk, &mut locking);
+            findings.diagnostics.extend(found.diagnostics);
+            findings.omitted += found.omitted;
+        }
+        if findings.has_errors() {
+            formats::show(&findings, console);
+            return Err(Failure::Reported);
+        }
+        locking.all_used().map_err(refused)?;
+        for write in locking.writes() {
+            if let Some(directory) = write.path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
+                std::fs::create_dir_all(directory).map_err(|error| {
+                    Failure::new(
+                        codes::NOT_WRITTEN,
+                        format!("directory `{}` cannot be created: {error}", files::display_path(directory)),
+                    )
+                })?;
+            }
+            files::write_atomically(&write.path, &write.bytes)?;
+        }
+        report(&locking, console)
+    }
+
+    fn fetcher(&self) -> Result<Option<Fetcher>, Failure> {
+        if self.offline {
+            return Ok(None);
+        }
+        let authorities = match &self.ca {
+            Some(path) => Some(std::fs::read(path).map_err(|error| {
+                Failure::new(codes::UNREADABLE, format!("`{}` cannot be read: {error}", files::display_path(path)))
+            })?),
+            None => None,
+        };
+        Fetcher::new(authorities.as_deref(), Limits::default()).map(Some).map_err(|error| refused(error.into()))
+    }
+}
+
+fn refused(refusal: kit_loader::Refusal) -> Failure {
+    let failure = CodedFailure::new(refusal.code, refusal.message);
+    Failure::Coded(match refusal.help {
+        Some(help) => failure.with_help(help),
+        None => failure,
+    })
+}
+
+fn report(locking: &Locking, console: &mut Console) -> Result<Exit, Failure> {
+    let out = console.out();
+    let mut same = 0;
+    for (address, change) in locking.changes() {
+        let address = printable(address);
+        match change {
+            Change::Added(pin) => writeln!(out, "added    {address} {pin}")?,
+            Change::Updated { from, to } => writeln!(out, "updated  {address} {from} -> {to}")?,
+            Change::Same(_) => same += 1,
+        }
+    }
+    match (locking.changes().len(), same) {
+        (0, _) => writeln!(out, "the file uses no remote modules")?,
+        (all, same) if all == same => writeln!(out, "{LOCK_NAME} is up to date: {}", counted(same))?,
+        (_, 0) => {}
+        (_, same) => writeln!(out, "unchanged: {}", counted(same))?,
+    }
+    Ok(Exit::Success)
+}
+
+fn counted(modules: usize) -> String {
+    if modules == 1 { "1 module".to_owned() } else { format!("{modules} modules") }
+}

@@ -1,0 +1,46 @@
+//! `kitc lsp`: the language server for editors.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use kit_lsp::{Ended, Pages};
+
+use crate::codes;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::console::Console;
+
+/// Run the language server; editors start it themselves
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc lsp
+  nvim --cmd 'set rtp+=PATH/editors/vim' cluster.kit
+
+The server uses the Language Server Protocol over standard input and output. It reads the open
+files and their modules, and uses no network. It writes the standard library and the pages of
+error codes to kit/ in $XDG_CACHE_HOME or ~/.cache, so that editors can open them.")]
+pub(crate) struct Lsp {
+    /// Accepted because editors add it; standard input and output are the only transport
+    #[arg(long, hide = true)]
+    stdio: bool,
+}
+
+impl Lsp {
+    /// Runs until the editor disconnects.
+    pub(crate) fn run(self, _console: &mut Console) -> Result<Exit, Failure> {
+        match kit_lsp::stdio(Pages::new(cache())) {
+            Ended::Properly => Ok(Exit::Success),
+            Ended::Abruptly(why) => {
+                Err(Failure::new(codes::EDITOR_GONE, format!("the connection to the editor was lost: {why}"))
+                    .with_help("editors start `kitc lsp` themselves; it does not work in a terminal"))
+            }
+        }
+    }
+}
+
+/// Returns the directory for files that editors open. Each version of kitc has its own.
+fn cache() -> Option<PathBuf> {
+    let given = std::env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
+    let base = given.or_else(|| Some(PathBuf::from(std::env::var_os("HOME")?).join(".cache")))?;
+    Some(base.join("kit").join(env!("CARGO_PKG_VERSION")))
+}

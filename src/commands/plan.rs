@@ -1,0 +1,110 @@
+//! `kitc plan`: shows the changes that a file would make.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_operator::DryRun;
+use kit_provider::Revision;
+use serde::Serialize;
+
+use crate::cluster::ClusterArgs;
+use crate::cluster::committed::{ParameterSource, RefreshArgs};
+use crate::cluster::compile::NewAnswer;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::output::console::Console;
+use crate::output::formats::Format;
+use crate::output::plan::{MAX_LINES, json, more, write};
+use crate::output::printable::printable_line;
+
+/// Show the changes that applying a file would make
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc plan cluster.kit
+  kitc plan cluster.kit --set size=7 --exit-code    exits with 3 if there are changes
+  kitc plan cluster.kit --format json | jq .quorum")]
+pub(crate) struct Plan {
+    #[command(flatten)]
+    input: Input,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+
+    #[command(flatten)]
+    keep: RefreshArgs,
+
+    /// Exit with 3 if there are changes
+    #[arg(long)]
+    exit_code: bool,
+
+    /// Output format: human or json
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    format: Format,
+}
+
+impl Plan {
+    /// Prints the plan.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let compiled = self.input.for_cluster(&self.cluster_args, &self.keep, console).await?;
+        let revision = Revision::of(&compiled.graph)?;
+        let plan = match self.cluster_args.find_operator(&compiled.graph).await? {
+            Some(operator) => operator.plan_apply(&revision).await?,
+            None => DryRun::of_nothing(&revision),
+        };
+        compiled.check_base_revision(&plan)?;
+        let new_answers = match plan.base {
+            Some(_) => self.input.new_answers(&self.cluster_args, &self.keep, &compiled).await,
+            None => Vec::new(),
+        };
+        match self.format {
+            Format::Human => {
+                write(&plan, &compiled.parameters, console)?;
+                Self::write_answers(&new_answers, console)?;
+            }
+            Format::Json => {
+                let shown = JsonPlan { plan: &plan, parameters: &compiled.parameters, new_answers: &new_answers };
+                serde_json::to_writer_pretty(&mut *console.out(), &shown).map_err(std::io::Error::from)?;
+                writeln!(console.out())?;
+            }
+        }
+        let has_changes = plan.refused.is_none() && plan.base.as_ref() != Some(&plan.revision);
+        if has_changes && matches!(self.format, Format::Human) {
+            // Without the options: a value may be a secret.
+            writeln!(console.out(), "To make these changes, run `kitc apply` with the same options.")?;
+        }
+        compiled.warn(console);
+        Ok(match (&plan.refused, plan.is_empty()) {
+            (Some(_), _) => Exit::Problem,
+            (None, false) if self.exit_code => Exit::Changes,
+            (None, _) => Exit::Success,
+        })
+    }
+}
+
+impl Plan {
+    fn write_answers(answers: &[NewAnswer], console: &mut Console) -> Result<(), Failure> {
+        if answers.is_empty() {
+            return Ok(());
+        }
+        let out = console.out();
+        writeln!(out, "Data sources with a new answer since the commit (the cluster keeps the old one):")?;
+        for answer in answers.iter().take(MAX_LINES) {
+            let (before, after) = (json(&Some(answer.committed.clone())), json(&Some(answer.now.clone())));
+            writeln!(out, "  {} {before} -> {after}", printable_line(&answer.data_source))?;
+        }
+        more(out, answers.len())?;
+        Ok(writeln!(out, "  To use the new answers, add --refresh.")?)
+    }
+}
+
+/// A plan for programs.
+#[derive(Serialize)]
+struct JsonPlan<'p> {
+    #[serde(flatten)]
+    plan: &'p DryRun,
+    /// The file's parameters, and where their values come from.
+    parameters: &'p [ParameterSource],
+    /// Data sources whose answer changed since the commit.
+    new_answers: &'p [NewAnswer],
+}

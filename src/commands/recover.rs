@@ -1,0 +1,105 @@
+//! `kitc recover`: recovers a cluster that has lost its quorum.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_lang::Code;
+use kit_model::Address;
+use kit_operator::{Recovered, Recovery, Route};
+
+use crate::cluster::{AnyCluster, notices};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::interrupt;
+use crate::output::confirm;
+use crate::output::console::Console;
+use crate::output::progress::ProgressLine;
+
+/// Recover a cluster that has lost its quorum
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Starts or replaces the managers' machines, on their own volumes. The cluster gets the last
+committed revision that this machine knows. The file is used only if this machine knows none.")]
+pub(crate) struct Recover {
+    #[command(flatten)]
+    cluster: AnyCluster,
+
+    /// If the managers' certificates have expired, or most of their hosts or volumes are lost: restart the Swarm from the state of this manager, which must be the newest
+    #[arg(long, value_name = "MEMBER")]
+    force_new_cluster: Option<String>,
+
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Recover {
+    /// Shows the revision, prompts and recovers the managers.
+    pub(crate) async fn run(mut self, console: &mut Console) -> Result<Exit, Failure> {
+        let tunnel = self.cluster.open_tunnel()?;
+        let operator = self.cluster.operator(console).await.map_err(|failure| match &failure {
+            Failure::Coded(coded) if tunnel.is_some() && coded.code == Code(kit_system::codes::NO_CLUSTER) => {
+                failure.with_help("add the cluster's file to the command: a Swarm without a leader cannot return it")
+            }
+            _ => failure,
+        })?;
+        let desired_revision = self.cluster.desired_revision(&operator, console).await?;
+        let spec = &desired_revision.revision.spec;
+        let recovery = Recovery { force_new_cluster: self.force_new_cluster.as_deref().map(Address::from), tunnel };
+        // The recovery checks this again, because the answer to the prompt may take long.
+        if !self.yes {
+            operator.check_recovery(spec, &recovery).await?;
+        }
+        let known = match desired_revision.is_committed {
+            true => "the last committed one that this machine knows",
+            false => "from the file: this machine does not know the committed revision",
+        };
+        writeln!(console.out(), "using revision {}, {known}", spec.revision.short())?;
+        if let Some(member) = &self.force_new_cluster {
+            writeln!(
+                console.out(),
+                "--force-new-cluster can lose the last confirmed change of the Swarm, such as a service update, a new secret or a \
+                 `kitc apply`: if Docker on {member} was killed or lost power, its Raft log does not mark that change as committed. \
+                 Changes that never reached {member} are lost too.\n\
+                 After the recovery, check your last changes with `docker service ls` and `kitc history`, and repeat missing ones."
+            )?;
+        }
+        let name = operator.connection.cluster();
+        confirm::confirm(console, &format!("Recover the managers of {name}?"), self.yes)?;
+        let shown = ProgressLine::new();
+        let recovered = interrupt::or_fail(operator.recover(spec, &recovery, &shown)).await;
+        shown.finish();
+        let recovered = recovered??;
+        self.cluster.remember(&desired_revision).await?;
+        if recovered == Recovered::Runs {
+            writeln!(
+                console.out(),
+                "enough managers of {name} are running to elect a leader, whose controller repairs the other nodes\n  Run: {}",
+                self.cluster.complete("kitc status", name)
+            )?;
+            return Ok(Exit::Success);
+        }
+        writeln!(console.out(), "{name} has a leader again; its controllers repair the other nodes")?;
+        if let Recovered::StartedAgain(lost) = &recovered {
+            if operator.connection.route() == Route::ProviderOnly {
+                let named: Vec<String> = lost.iter().map(|member| format!("--rejoin {member}")).collect();
+                writeln!(
+                    console.out(),
+                    "the certificates of other managers have expired; let them join as new nodes on their volumes\n  \
+                     Run: {}",
+                    self.cluster.complete(&format!("kitc resume {}", named.join(" ")), name)
+                )?;
+                return Ok(Exit::Success);
+            }
+            for member in lost {
+                let when = match crate::providers::PROVIDERS.has_hosts(&spec.provider.kind) {
+                    true => "when its host answers; if the host is lost, replace it in the file",
+                    false => "on its volume, because its certificate has expired",
+                };
+                writeln!(console.out(), "{member} joins as a new node {when}")?;
+            }
+        }
+        notices::warn_if_on_hold(&operator, None, self.cluster.cluster_args(), console).await?;
+        Ok(Exit::Success)
+    }
+}

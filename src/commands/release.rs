@@ -1,0 +1,67 @@
+//! `kitc release`: removes Kit from the hosts of a cluster, and leaves their Swarm running.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_lang::Code;
+use kit_operator::Progress as _;
+
+use crate::cluster::ClusterArgs;
+use crate::cluster::committed::RefreshArgs;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::output::confirm;
+use crate::output::console::Console;
+use crate::output::printable::printable_line;
+use crate::output::progress::ProgressLine;
+
+/// Remove Kit from the hosts of a cluster; the Swarm keeps running
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Takes back `kitc import swarm`, also an interrupted one, or `kitc apply` on hosts of std/ssh. Removes
+Kit's services, keys, labels and revisions. Docker, the Swarm and its services are not touched, and
+nothing repairs them any more. `kitc apply FILE` adopts them again.")]
+pub(crate) struct Release {
+    #[command(flatten)]
+    input: Input,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Release {
+    /// Shows the hosts, prompts and removes Kit from them.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let graph = self.input.for_cluster(&self.cluster_args, &RefreshArgs::default(), console).await?.graph;
+        let (name, provider) = (printable_line(&graph.cluster.name), &graph.cluster.provider.kind);
+        if !crate::providers::PROVIDERS.has_hosts(provider) {
+            let why = format!("only hosts of std/ssh can be released, and cluster {name} uses {provider}");
+            return Err(Failure::new(Code(kit_system::codes::PROVIDER_NOT_SERVED), why)
+                .with_help("`kitc pause` stops all changes and repairs"));
+        }
+        let shown = ProgressLine::new();
+        let confirm = |hosts: &[(kit_model::Address, std::net::IpAddr)], silent: &[String]| {
+            shown.finish();
+            writeln!(console.out(), "Release cluster {name}: remove Kit and its revisions; Docker and the Swarm stay")?;
+            for (address, ip) in hosts {
+                writeln!(console.out(), "  - {:<16} {ip}", printable_line(address.as_str()))?;
+            }
+            for why in silent {
+                writeln!(console.out(), "  ! {}; Kit stays there until you release again", printable_line(why))?;
+            }
+            confirm::confirm(console, "Remove Kit from these hosts?", self.yes)?;
+            console.flush()
+        };
+        let directory = self.cluster_args.clusters().directory_of(&graph.cluster.name);
+        let released = kit_ssh::release_hosts(&graph, &directory, confirm, &|line| shown.step(line)).await;
+        shown.finish();
+        released?;
+        writeln!(console.out(), "cluster {name} is released; the program /usr/local/bin/kitc stays on its hosts")?;
+        Ok(Exit::Success)
+    }
+}

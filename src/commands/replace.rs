@@ -1,0 +1,45 @@
+//! `kitc replace`: gives a node a new machine.
+
+use std::io::Write as _;
+
+use clap::Args;
+use kit_model::Address;
+
+use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::console::Console;
+
+/// Replace a machine, although it is up to date
+#[derive(Debug, Args)]
+#[command(
+    after_help = "The tasks of a worker move to other nodes first. A member keeps its IP, its volume and its node. All managers need this
+version of kitc: see `kitc upgrade`.
+
+Examples:
+  kitc replace workers.3
+  kitc replace managers.m2"
+)]
+pub(crate) struct Replace {
+    /// Node to replace, such as workers.3
+    #[arg(value_name = "ADDRESS")]
+    address: String,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+}
+
+impl Replace {
+    /// Commits the order.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let operator = self.cluster_args.operator().await?;
+        let address = Address::from(self.address.as_str());
+        let changed =
+            operator.order(&address, None).await.map_err(|error| instead_of_file(error.into(), Some(&self.address)))?;
+        let status = self.cluster_args.complete("kitc status", operator.connection.cluster(), None);
+        let effect = operator.translate("will get a new machine");
+        writeln!(console.out(), "{} {effect}; `{status}` shows the progress", self.address)?;
+        notices::warn_if_on_hold(&operator, changed.now.value.paused.as_deref(), &self.cluster_args, console).await?;
+        Ok(Exit::Success)
+    }
+}

@@ -1,0 +1,69 @@
+//! `kitc rollback`: commits an earlier revision again.
+
+use std::io::Write as _;
+
+use clap::Args;
+
+use crate::cluster::committed::Committed;
+use crate::cluster::{ClusterArgs, instead_of_file, notices};
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::console::Console;
+use crate::output::progress::ProgressLine;
+use crate::output::{confirm, plan};
+
+/// Commit an earlier revision again
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc rollback                   to the previous revision
+  kitc rollback 3f9a01            to a revision in `kitc history`")]
+pub(crate) struct Rollback {
+    /// Revision to commit; the first digits of its hash are enough [default: the previous one]
+    #[arg(value_name = "REVISION")]
+    to: Option<String>,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+
+    /// Allow drains that may end a service permanently, such as one with a restart limit
+    #[arg(long)]
+    allow_outage: bool,
+
+    /// Skip the confirmation prompt
+    #[arg(long, short)]
+    yes: bool,
+}
+
+impl Rollback {
+    /// Shows the plan, prompts and commits the revision.
+    pub(crate) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let operator = self.cluster_args.operator().await?;
+        let target = operator
+            .rollback_target(None, self.to.as_deref())
+            .await
+            .map_err(|error| instead_of_file(error.into(), self.to.as_deref()))?;
+        let older = operator.stored_revision(&target).await?;
+        let kept = Committed::read(&older)?.parameters();
+        let planned = operator.dry_run(&older).await?;
+        plan::write(&planned, &kept, console)?;
+        plan::refused(&planned)?;
+        if !self.allow_outage {
+            planned.check_services()?;
+        }
+        let base = planned.base.clone().ok_or_else(|| Failure::from(operator.not_formed()))?;
+        confirm::confirm(console, &format!("Go back to revision {}?", target.short()), self.yes)?;
+        notices::update_permissions(&operator, &older.spec, console).await?;
+        let changed = operator.commit(&base, &older, &ProgressLine::new()).await?;
+        if planned.may_end_services() {
+            operator.allow_ending_services(&older.spec).await?;
+        }
+        writeln!(
+            console.out(),
+            "committed revision {} again (was {})",
+            changed.now.value.revision.short(),
+            changed.before.revision.short()
+        )?;
+        notices::warn_if_on_hold(&operator, planned.paused.as_deref(), &self.cluster_args, console).await?;
+        Ok(Exit::Success)
+    }
+}

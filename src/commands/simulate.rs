@@ -1,0 +1,495 @@
+//! `kitc simulate`: simulates a cluster and its faults in virtual time, with the production reconciler.
+
+mod compose;
+
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
+use std::thread::ScopedJoinHandle;
+use std::time::{Duration, Instant};
+
+use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
+use kit_graph::Graph;
+use kit_model::Policy;
+use kit_simulator::{
+    FAULTS, Fault, FaultKind, Run, Shape, SimulatedCluster, Simulator, StackService, Target, parse_time, shape_of,
+};
+
+use super::sim::Sim;
+use crate::codes;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::input::Input;
+use crate::input::arguments::{InputArgs, shell_word};
+use crate::output::console::Console;
+use crate::output::formats::Format;
+use crate::output::timeline::{Page, flags, json_of, span};
+
+/// Interval between updates of the progress line.
+const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+
+/// Maximum number of failed seeds in the output. Most of them have the same few causes.
+const MAX_SHOWN: usize = 10;
+
+/// Simulate a cluster in virtual time, or inject faults into a running simulated one
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Simulate {
+    /// Cluster file; without one, the seed selects one of several built-in clusters
+    #[arg(value_name = "FILE")]
+    file: Option<PathBuf>,
+
+    #[command(flatten)]
+    input_args: InputArgs,
+
+    /// Run the services of this Compose file, and print the longest outage of each
+    #[arg(long, value_name = "COMPOSE_FILE")]
+    stack: Option<PathBuf>,
+
+    /// Let the tasks of this service fail on updated machines, as after a bad image
+    #[arg(long, value_name = "SERVICE", requires = "stack")]
+    failing_service: Vec<String>,
+
+    /// Random seed for latencies and --faults; 0 simulates the cloud as the file describes it
+    #[arg(long, value_name = "N", default_value_t = 0, conflicts_with = "runs")]
+    seed: u64,
+
+    /// Run this many random fault schedules on all cores, and report violated invariants
+    #[arg(long, value_name = "N")]
+    runs: Option<u64>,
+
+    /// First seed of --runs
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "runs")]
+    from: u64,
+
+    /// Kinds of random faults: all, none, or a list (kill,cut,…) [default: all with --runs, otherwise none]
+    #[arg(long, value_name = "KINDS", value_delimiter = ',', value_parser = choice)]
+    faults: Vec<Choice>,
+
+    /// Simulate at least this much time after the cluster is ready
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    duration: Option<u64>,
+
+    /// Output format: human or json
+    #[arg(long, value_name = "FORMAT", value_enum, default_value_t, hide_possible_values = true)]
+    format: Format,
+
+    /// Also show routine events
+    #[arg(long, short)]
+    verbose: bool,
+
+    #[command(flatten)]
+    schedule: ScheduleFlags,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  kitc simulate cluster.kit --kill leader@60s                     lose the leader's machine
+  kitc simulate cluster.kit --cut managers.m2@30s --update 60s    update during a network failure
+  kitc simulate cluster.kit --stack app.yml --update 10s          outages of services in an update
+  kitc simulate cluster.kit --runs 10000                          10,000 random fault schedules
+  kitc simulate cluster.kit --seed 42 --faults all                one of them, as a timeline
+
+Times count from the moment when the cluster is ready; `boot+20s` counts from the start of its
+creation. The target of a fault is `leader`, `follower` or an address (managers.m1). A second time
+is its duration: leader@60s+30s.";
+
+/// Argument of `--faults`.
+#[derive(Clone, Debug)]
+enum Choice {
+    All,
+    None,
+    Kind(FaultKind),
+}
+
+fn choice(word: &str) -> Result<Choice, kit_simulator::FaultError> {
+    match word {
+        "all" => Ok(Choice::All),
+        "none" => Ok(Choice::None),
+        word => word.parse().map(Choice::Kind),
+    }
+}
+
+/// Options for faults: one for each kind in the simulator's table.
+#[derive(Debug, Default)]
+struct ScheduleFlags(Vec<Fault>);
+
+impl Args for ScheduleFlags {
+    fn augment_args(command: Command) -> Command {
+        FAULTS.iter().fold(command.next_help_heading("Faults"), |command, info| {
+            let value = match info.shape {
+                Shape::At => "WHO@TIME",
+                Shape::For => "WHO@TIME+TIME",
+                Shape::Everywhere => "TIME+TIME",
+                Shape::Operator => "TIME",
+            };
+            command.arg(
+                Arg::new(info.name)
+                    .long(info.name)
+                    .value_name(value)
+                    .action(ArgAction::Append)
+                    .value_parser(move |text: &str| Fault::parse(info.kind, text))
+                    .help(capitalised(info.about)),
+            )
+        })
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+impl FromArgMatches for ScheduleFlags {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        // Events with the same time happen in the order of their options, so that a printed schedule repeats its run.
+        let mut faults = BTreeMap::new();
+        for info in FAULTS {
+            let positions = matches.indices_of(info.name).unwrap_or_default();
+            faults.extend(positions.zip(matches.get_many::<Fault>(info.name).unwrap_or_default().cloned()));
+        }
+        Ok(Self(faults.into_values().collect()))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+fn capitalised(text: &str) -> String {
+    let mut letters = text.chars();
+    letters.next().map(|first| first.to_uppercase().chain(letters).collect()).unwrap_or_default()
+}
+
+/// Arguments of `kitc simulate`: a file, or a command for a running simulated cluster.
+#[derive(Debug)]
+pub(crate) enum SimulateOrInject {
+    Simulate(Box<Simulate>),
+    Inject(Box<Sim>),
+}
+
+impl Args for SimulateOrInject {
+    fn augment_args(command: clap::Command) -> clap::Command {
+        let faults = Sim::augment_args(clap::Command::new("sim"));
+        Simulate::augment_args(command)
+            .subcommands(faults.get_subcommands().cloned())
+            .subcommand_help_heading("Commands for a simulated cluster that `kitc apply` has created")
+            .subcommand_negates_reqs(true)
+            .args_conflicts_with_subcommands(true)
+    }
+
+    fn augment_args_for_update(command: clap::Command) -> clap::Command {
+        Self::augment_args(command)
+    }
+}
+
+impl clap::FromArgMatches for SimulateOrInject {
+    fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
+        Ok(match matches.subcommand() {
+            Some(_) => Self::Inject(Box::new(Sim::from_arg_matches(matches)?)),
+            None => Self::Simulate(Box::new(Simulate::from_arg_matches(matches)?)),
+        })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+impl SimulateOrInject {
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        match self {
+            Self::Simulate(command) => command.run(console),
+            Self::Inject(command) => command.run(console),
+        }
+    }
+}
+
+impl Simulate {
+    /// Runs one simulation and prints it, or many with `--runs` and prints the failures.
+    pub(crate) fn run(self, console: &mut Console) -> Result<Exit, Failure> {
+        let source = self.source(console)?;
+        let clusters = source.clusters()?;
+        match self.runs {
+            Some(runs) => {
+                clusters.iter().try_for_each(|cluster| self.check_targets(cluster))?;
+                self.explore(&source, &clusters, runs, console)
+            }
+            None => self.show_one(&source, &clusters, console),
+        }
+    }
+
+    fn kinds(&self) -> BTreeSet<FaultKind> {
+        let all = || FAULTS.iter().map(|info| info.kind);
+        if self.faults.is_empty() && self.runs.is_some() {
+            return all().collect();
+        }
+        let mut kinds = BTreeSet::new();
+        for choice in &self.faults {
+            match choice {
+                Choice::All => kinds.extend(all()),
+                Choice::None => kinds.clear(),
+                Choice::Kind(kind) => {
+                    kinds.insert(*kind);
+                }
+            }
+        }
+        kinds
+    }
+
+    /// Compiles the file, if there is one.
+    fn source(&self, console: &mut Console) -> Result<Source, Failure> {
+        let mut source = Source { graph: None, stack: Vec::new(), command: "kitc simulate".to_owned() };
+        if let Some(file) = &self.file {
+            let input = Input::new(file.clone(), self.input_args.clone());
+            let (graph, command) = input.offline_graph_with_command("simulate", console)?;
+            (source.graph, source.command) = (Some(graph), command);
+        }
+        if let Some(path) = &self.stack {
+            source.stack = crate::commands::simulate::compose::read_stack(path)?;
+            source.command.push_str(&format!(" --stack {}", shell_word(&path.to_string_lossy())));
+        }
+        let mut kinds = self.schedule.0.iter().map(|fault| fault.kind).chain(self.kinds());
+        if !self.failing_service.is_empty() && !kinds.any(|kind| kind == FaultKind::Update) {
+            let why = "--failing-service has no effect without an update: add --update 10s";
+            return Err(Failure::wrong_usage(codes::NOT_SIMULATED, why.to_owned()));
+        }
+        for name in &self.failing_service {
+            let Some(service) = source.stack.iter_mut().find(|service| service.name == *name) else {
+                return Err(Failure::wrong_usage(
+                    codes::NOT_SIMULATED,
+                    format!("the stack has no replicated or global service {name}"),
+                ));
+            };
+            service.fails_on_new_machines = true;
+            source.command.push_str(&format!(" --failing-service {}", shell_word(name)));
+        }
+        Ok(source)
+    }
+
+    /// Fails if the target of a fault does not exist: the cluster would seem to survive the fault.
+    fn check_targets(&self, cluster: &SimulatedCluster) -> Result<(), Failure> {
+        let spec = cluster.spec();
+        for fault in &self.schedule.0 {
+            let Some(Target::Address(address)) = &fault.target else { continue };
+            // Scaling may create a slot later. Members must be in the file.
+            let scales = self.schedule.0.iter().any(|fault| fault.kind == FaultKind::Scale);
+            let may_exist_later = scales && address.slot().is_some() && spec.group_of(address).is_some();
+            if spec.content_of(address).is_none() && !may_exist_later {
+                let members: Vec<&str> = spec.members.keys().map(kit_model::Address::as_str).take(MAX_SHOWN).collect();
+                let text = format!("the cluster has no machine {address}");
+                return Err(Failure::wrong_usage(codes::NOT_SIMULATED, text).with_help(format!(
+                    "use `leader`, `follower`, a numbered machine such as workers.1, or a member: {}",
+                    members.join(", ")
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Runs the faults of the options and the random ones of the seed.
+    fn run_seed(&self, simulator: &Simulator, seed: u64, kinds: &BTreeSet<FaultKind>, timeline: bool) -> Run {
+        let mut faults = self.schedule.0.clone();
+        faults.extend(simulator.schedule(seed, kinds));
+        simulator.run(seed, &faults, self.duration.unwrap_or(0), timeline)
+    }
+
+    /// Returns the command that repeats a run.
+    fn command_for(&self, source: &Source, run: &Run) -> String {
+        let mut words = vec![source.command.clone(), format!("--seed {}", run.seed)];
+        words.extend(self.duration.map(|duration_ms| format!("--duration {duration_ms}ms")));
+        for fault in &run.faults {
+            words.push(format!("--{} {}", fault.kind.info().name, shell_word(&fault.argument())));
+        }
+        words.join(" ")
+    }
+
+    fn show_one(&self, source: &Source, clusters: &[SimulatedCluster], console: &mut Console) -> Result<Exit, Failure> {
+        let Some(cluster) = shape_of(self.seed, clusters) else { return Ok(Exit::Success) };
+        self.check_targets(cluster)?;
+        let simulator = Simulator::new(cluster.clone(), Policy::default());
+        let run = self.run_seed(&simulator, self.seed, &self.kinds(), true);
+        match self.format {
+            Format::Human => {
+                Page::new(&run, console.color_out()).show(cluster, self.verbose, console.out())?;
+                if run.violation.is_some() {
+                    writeln!(console.out(), "Run: {}", self.command_for(source, &run))?;
+                }
+            }
+            Format::Json => writeln!(console.out(), "{}", json_of(&run))?,
+        }
+        Ok(if run.violation.is_some() { Exit::Problem } else { Exit::Success })
+    }
+
+    fn explore(
+        &self,
+        source: &Source,
+        clusters: &[SimulatedCluster],
+        runs: u64,
+        console: &mut Console,
+    ) -> Result<Exit, Failure> {
+        let begun = Instant::now();
+        let results = self.run_on_all_cores(source, runs, console.is_interactive() && self.format == Format::Human)?;
+        let finding = |run: &Run| {
+            let simulator = Simulator::new(shape_of(run.seed, clusters)?.clone(), Policy::default());
+            let at_least_ms = self.duration.unwrap_or(0);
+            let shortest = simulator.run(run.seed, &simulator.shortest(run, at_least_ms), at_least_ms, false);
+            Some(Finding { schedule: run.faults.clone(), command: self.command_for(source, &shortest), shortest })
+        };
+        let findings: Vec<Finding> = results.broken.values().take(MAX_SHOWN).filter_map(finding).collect();
+        match self.format {
+            Format::Human => print_findings(&findings, &results, runs, begun.elapsed(), console)?,
+            Format::Json => {
+                let findings: Vec<serde_json::Value> = findings.iter().map(Finding::to_json).collect();
+                let all = serde_json::json!({ "runs": runs, "broken": results.broken.len(), "findings": findings });
+                writeln!(console.out(), "{all:#}")?;
+            }
+        }
+        Ok(if results.broken.is_empty() { Exit::Success } else { Exit::Problem })
+    }
+
+    fn run_on_all_cores(&self, source: &Source, runs: u64, shows_progress: bool) -> Result<Results, Failure> {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let threads = usize::try_from(runs).map_or(cores, |runs| runs.min(cores));
+        // Threads that share a cluster wait for each other's reference counts, so each one gets its own.
+        let clusters_of_threads = (0..threads).map(|_| source.clusters()).collect::<Result<Vec<_>, _>>()?;
+        let kinds = self.kinds();
+        let started = AtomicU64::new(0);
+        let results = Mutex::new(Results::default());
+        let lock_results = || results.lock().unwrap_or_else(PoisonError::into_inner);
+        let work = |clusters: Vec<SimulatedCluster>| {
+            let simulator = |cluster| LazyCell::new(move || Simulator::new(cluster, Policy::default()));
+            let simulators: Vec<_> = clusters.into_iter().map(simulator).collect();
+            loop {
+                let index = started.fetch_add(1, Ordering::Relaxed);
+                let seed = self.from.saturating_add(index);
+                let Some(simulator) = shape_of(seed, &simulators).filter(|_| index < runs) else { break };
+                let run = self.run_seed(simulator, seed, &kinds, false);
+                lock_results().add(run);
+            }
+        };
+        std::thread::scope(|scope| {
+            let workers: Vec<_> =
+                clusters_of_threads.into_iter().map(|clusters| scope.spawn(|| work(clusters))).collect();
+            if shows_progress {
+                while !workers.iter().all(ScopedJoinHandle::is_finished) {
+                    std::thread::sleep(PROGRESS_EVERY);
+                    let so_far = started.load(Ordering::Relaxed).min(runs);
+                    redraw(&format!("{so_far} of {runs} runs, {} failed", lock_results().broken.len()));
+                }
+                redraw("");
+            }
+            for worker in workers {
+                // The panic handler reports a panic of a run.
+                worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            }
+        });
+        Ok(std::mem::take(&mut lock_results()))
+    }
+}
+
+/// Source of the simulated clusters.
+struct Source {
+    /// Compiled file, or `None` for the built-in clusters.
+    graph: Option<Graph>,
+    /// Services of each cluster.
+    stack: Vec<StackService>,
+    /// Start of a command that simulates the same clusters.
+    command: String,
+}
+
+impl Source {
+    fn clusters(&self) -> Result<Vec<SimulatedCluster>, Failure> {
+        let clusters = match &self.graph {
+            Some(graph) => SimulatedCluster::new(graph.clone()).map(|cluster| vec![cluster]),
+            None => SimulatedCluster::shapes(),
+        };
+        let clusters = clusters.map_err(|error| Failure::new(codes::NOT_SIMULATED, error.to_string()))?;
+        Ok(clusters.into_iter().map(|cluster| cluster.with_stack(&self.stack)).collect())
+    }
+}
+
+/// Results of many runs.
+#[derive(Default)]
+struct Results {
+    virtual_ms: u64,
+    faults: usize,
+    /// Runs that violated an invariant, by seed.
+    broken: BTreeMap<u64, Run>,
+}
+
+impl Results {
+    fn add(&mut self, run: Run) {
+        self.virtual_ms += run.ended_ms;
+        self.faults += run.faults.len();
+        if run.violation.is_some() {
+            self.broken.insert(run.seed, run);
+        }
+    }
+}
+
+/// Schedule that violated an invariant.
+struct Finding {
+    schedule: Vec<Fault>,
+    /// Run with as few of these faults as possible that violates the same invariant.
+    shortest: Run,
+    /// Command that repeats `shortest`.
+    command: String,
+}
+
+impl Finding {
+    fn to_json(&self) -> serde_json::Value {
+        serde_json::json!({
+            "seed": self.shortest.seed,
+            "breach": self.shortest.violation,
+            "schedule": flags(&self.schedule),
+            "shortest": flags(&self.shortest.faults),
+            "command": self.command,
+        })
+    }
+}
+
+fn print_findings(
+    findings: &[Finding],
+    results: &Results,
+    runs: u64,
+    took: Duration,
+    console: &mut Console,
+) -> Result<(), Failure> {
+    let out = console.out();
+    for Finding { shortest, command, .. } in findings {
+        let Some(violation) = &shortest.violation else { continue };
+        let (invariant, seed) = (violation.invariant, shortest.seed);
+        writeln!(out, "invariant {invariant} violated with seed {seed} after {}", span(violation.at_ms))?;
+        writeln!(out, "  expected: never {}", violation.never)?;
+        writeln!(out, "  found:    {}", violation.what)?;
+        writeln!(out, "  help:     `kitc explain {invariant}` describes this invariant")?;
+        writeln!(out, "  Run: {command}\n")?;
+    }
+    let broken = results.broken.len();
+    if broken > findings.len() {
+        writeln!(out, "… and {} more seeds\n", broken - findings.len())?;
+    }
+    writeln!(
+        out,
+        "{runs} runs with {} faults, {} hours of virtual time, in {:.1} s: {}",
+        results.faults,
+        results.virtual_ms / 3_600_000,
+        took.as_secs_f64(),
+        match broken {
+            0 => "no invariant was violated, and all clusters recovered".to_owned(),
+            1 => "1 run violated an invariant".to_owned(),
+            many => format!("{many} runs violated an invariant"),
+        }
+    )?;
+    Ok(())
+}
+
+/// Redraws the progress line. An error on standard error has nowhere to be reported.
+fn redraw(text: &str) {
+    use std::io::Write as _;
+    let _ = write!(std::io::stderr(), "\r\x1b[2K{text}");
+}

@@ -1,0 +1,124 @@
+//! `kitc ssh` and `kitc logs`: run `ssh` for a machine of the cluster, or `docker` if the machine is a container.
+
+use std::io::IsTerminal as _;
+use std::os::unix::process::CommandExt as _;
+use std::process::Command;
+
+use clap::Args;
+use kit_lang::Code;
+
+use crate::cluster::ClusterArgs;
+use crate::cluster::hosts::{Access, Hosts};
+use crate::codes;
+use crate::exit::Exit;
+use crate::failure::Failure;
+
+/// Open a shell on a machine, or run a command there
+#[derive(Debug, Args)]
+#[command(after_help = "With --via, that manager is the jump host. The exit code is that of the command.
+
+Examples:
+  kitc ssh managers.m1
+  kitc ssh workers.3 -- df -h")]
+pub(crate) struct Ssh {
+    #[command(flatten)]
+    target: Target,
+
+    /// Command for the machine's shell
+    #[arg(last = true)]
+    command: Vec<String>,
+}
+
+/// Show the logs of Kit, Docker and the setup on a machine
+#[derive(Debug, Args)]
+#[command(after_help = "Examples:
+  kitc logs managers.m1 --follow
+  kitc logs workers.3 -n 1000")]
+pub(crate) struct Logs {
+    #[command(flatten)]
+    target: Target,
+
+    /// Also show new lines as they are written
+    #[arg(long, short)]
+    follow: bool,
+
+    /// Number of past lines
+    #[arg(long, short = 'n', value_name = "NUMBER", default_value_t = 200)]
+    lines: u32,
+}
+
+#[derive(Debug, Args)]
+struct Target {
+    /// Machine, such as workers.3; the default user is the image's, or that of --via
+    #[arg(value_name = "[USER@]ADDRESS")]
+    address: String,
+
+    #[command(flatten)]
+    cluster_args: ClusterArgs,
+}
+
+impl Target {
+    /// Returns the access to the machine, and closes the connection to the manager.
+    async fn access(self) -> Result<Access, Failure> {
+        let (user, address) = self.address.split_once('@').map_or((None, &*self.address), |(a, b)| (Some(a), b));
+        let operator = self.cluster_args.operator().await?;
+        let (hosts, cluster) =
+            (Hosts::of(&operator, &self.cluster_args, user, Some(address)).await?, operator.connection.cluster());
+        if hosts.spec.is_ok_and(|spec| kit_operator::is_simulated(&spec.provider.kind)) {
+            return Err(Failure::new(codes::NO_LOGIN, "simulated machines have no shell and no logs").with_help(
+                format!(
+                    "`{}` shows what the controllers did",
+                    self.cluster_args.complete("kitc events", cluster, None)
+                ),
+            ));
+        }
+        let found = hosts.running.into_iter().find(|host| host.address.as_str() == address);
+        found.map(|host| host.access).ok_or_else(|| {
+            let status = self.cluster_args.complete("kitc status", cluster, None);
+            Failure::new(Code(kit_system::codes::NO_SUCH_MEMBER), format!("{address} has no running machine"))
+                .with_help(format!("`{status}` lists the machines"))
+        })
+    }
+}
+
+impl Ssh {
+    /// Replaces this process by the shell or the command.
+    pub(crate) async fn run(self) -> Result<Exit, Failure> {
+        let line = (!self.command.is_empty()).then(|| self.command.join(" "));
+        Err(match self.target.access().await? {
+            Access::Ssh(login) => exec(login.command().args(line)),
+            Access::Container { id, engine } => {
+                let input = if line.is_none() && std::io::stdin().is_terminal() { "-it" } else { "-i" };
+                let line = line.as_deref().unwrap_or("exec \"$(command -v bash || echo sh)\"");
+                exec(docker(&engine).args(["exec", input, &id, "sh", "-c", line]))
+            }
+        })
+    }
+}
+
+impl Logs {
+    /// Replaces this process by the program that shows the logs.
+    pub(crate) async fn run(self) -> Result<Exit, Failure> {
+        let (lines, follow) = (self.lines.to_string(), self.follow.then_some("-f"));
+        Err(match self.target.access().await? {
+            Access::Ssh(login) => {
+                let units = "-u kit -u 'kit-*' -u docker -u 'cloud-*'";
+                let line = format!("journalctl --no-pager {units} -n {lines} {}", follow.unwrap_or_default());
+                exec(&mut login.as_root(&line))
+            }
+            Access::Container { id, engine } => exec(docker(&engine).args(["logs", "-n", &lines]).args(follow).arg(id)),
+        })
+    }
+}
+
+fn docker(engine: &str) -> Command {
+    let mut docker = Command::new("docker");
+    docker.args(["--host", engine]);
+    docker
+}
+
+/// Returns only if the program cannot be started.
+fn exec(command: &mut Command) -> Failure {
+    let error = command.exec();
+    Failure::new(codes::NO_LOGIN, format!("cannot run {}: {error}", command.get_program().display()))
+}

@@ -1,0 +1,121 @@
+//! Finds the files that `kitc test` runs: the named files, and files with tests in the named directories.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use crate::failure::Failure;
+use crate::files;
+use crate::input::find_files::below;
+
+/// A file and its tests.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Unit {
+    /// The tested file.
+    pub(crate) file: PathBuf,
+    /// Its test file, such as `cluster.test.kit`.
+    pub(crate) tests: Option<PathBuf>,
+    /// True if the tests in the file itself run too.
+    pub(crate) own: bool,
+}
+
+/// Returns each file once, in the order of `paths`. Files in a directory are sorted by name.
+pub(crate) fn units(paths: &[PathBuf]) -> Result<Vec<Unit>, Failure> {
+    let mut units: Vec<Unit> = Vec::new();
+    for path in paths {
+        let found = if path != Path::new(files::STANDARD_INPUT) && path.is_dir() {
+            below(path)?.iter().filter_map(|path| with_tests(path)).collect::<BTreeSet<Unit>>().into_iter().collect()
+        } else {
+            vec![named(path)]
+        };
+        for unit in found {
+            if !units.contains(&unit) {
+                units.push(unit);
+            }
+        }
+    }
+    Ok(units)
+}
+
+/// Returns the unit of a named file: its own tests and those of its test file. For a test file, only the tests in it.
+fn named(path: &Path) -> Unit {
+    if let Some(file) = kit_loader::tested(path) {
+        return Unit { file, tests: Some(path.to_owned()), own: false };
+    }
+    let tests = kit_loader::tests_of(path).filter(|tests| tests.is_file());
+    Unit { file: path.to_owned(), tests, own: true }
+}
+
+/// Returns the unit of a file in a directory. None if it has no tests, or if the unit of the tested file contains them.
+fn with_tests(path: &Path) -> Option<Unit> {
+    if let Some(file) = kit_loader::tested(path) {
+        // Tests of an existing file are found with that file.
+        return (!file.is_file()).then(|| Unit { file, tests: Some(path.to_owned()), own: false });
+    }
+    let unit = named(path);
+    // An unreadable file is not skipped: running its tests reports the error.
+    let has_own = start_of(path).is_none_or(|text| text.lines().any(begins_a_test));
+    (has_own || unit.tests.is_some()).then_some(unit)
+}
+
+/// Reads a file, up to the maximum size of a source.
+fn start_of(path: &Path) -> Option<String> {
+    let mut bytes = Vec::new();
+    fs::File::open(path).ok()?.take(kit_lang::MAX_SOURCE_BYTES as u64).read_to_end(&mut bytes).ok()?;
+    Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns true if a test may begin on this line. Unformatted files are allowed, so the line may be indented.
+fn begins_a_test(line: &str) -> bool {
+    let line = line.trim_start_matches(['\u{feff}', ' ', '\t']);
+    line.starts_with("test ") || line.starts_with("test\t")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::input::find_files::MAX_DEPTH;
+
+    #[test]
+    fn test_is_found_in_an_unformatted_file() {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, text) in [
+            ("indented.kit", "let a = 1\n  test \"a\" {}\n"),
+            ("marked.kit", "\u{feff}test \"a\" {}\r\n"),
+            ("none.kit", "let a = 1 # test\n"),
+        ] {
+            fs::write(directory.path().join(name), text).unwrap();
+        }
+        fs::write(directory.path().join("latin.kit"), b"# caf\xe9\ntest \"a\" {}\n").unwrap();
+        let found = units(&[directory.path().to_owned()]).unwrap();
+        let names: Vec<_> = found.iter().filter_map(|unit| unit.file.file_name()?.to_str()).collect();
+        assert_eq!(names, ["indented.kit", "latin.kit", "marked.kit"]);
+    }
+
+    #[test]
+    fn links_are_followed_but_not_in_cycles() {
+        use std::os::unix::fs::symlink;
+        let (directory, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::write(elsewhere.path().join("far.kit"), "test \"a\" {}\n").unwrap();
+        symlink(elsewhere.path().join("far.kit"), directory.path().join("link.kit")).unwrap();
+        symlink(elsewhere.path().join("nothing.kit"), directory.path().join("lost.kit")).unwrap();
+        symlink(directory.path(), directory.path().join("circle")).unwrap();
+        symlink(elsewhere.path(), directory.path().join("directory.kit")).unwrap();
+        let found = units(&[directory.path().to_owned()]).unwrap();
+        let names: Vec<_> = found.iter().filter_map(|unit| unit.file.file_name()?.to_str()).collect();
+        assert_eq!(names, ["link.kit", "lost.kit"]);
+    }
+
+    #[test]
+    fn no_test_is_passed_over_in_silence_for_its_depth() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut deep = directory.path().to_owned();
+        deep.extend(std::iter::repeat_n("d", MAX_DEPTH));
+        fs::create_dir_all(&deep).unwrap();
+        fs::write(deep.join("a.kit"), "test \"a\" {}\n").unwrap();
+        assert_eq!(units(&[directory.path().to_owned()]).unwrap().len(), 1);
+        fs::create_dir(deep.join("d")).unwrap();
+        assert!(units(&[directory.path().to_owned()]).is_err());
+    }
+}

@@ -1,0 +1,211 @@
+//! Queries the data sources of a file.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use kit_compiler::{Answer, Lookup, ParamValue};
+use kit_graph::Value;
+use kit_lang::Diagnostic;
+use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource, MetadataValue};
+use kit_operator::VarsSource;
+use kit_sim::SimSource;
+
+use crate::codes;
+use crate::data_sources::{DockerSource, EnvSource, FileSource, HttpSource, QUERY_TIMEOUT, TerraformSource, query};
+use crate::output::timestamp::now_rfc3339;
+use crate::providers::PROVIDERS;
+
+/// Answers of data sources by their keys, or an error for each one without an answer.
+type Answers = Result<Vec<(String, Answer)>, Vec<Diagnostic>>;
+
+/// Handling of data sources that this machine cannot query.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Unknown {
+    /// Report an error.
+    Refused,
+    /// Use a placeholder of the declared type.
+    Placeholder,
+    /// Report an error: tests depend only on their file and a snapshot.
+    OfATest,
+}
+
+/// Origin of an answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct AnswerOrigin {
+    /// Name of the source.
+    pub(crate) by: String,
+    /// Time of the answer, if known.
+    pub(crate) at: Option<String>,
+}
+
+/// Sources that need no network.
+const OFFLINE: [&str; 5] = ["env", "file", "sim", "terraform", "vars"];
+
+/// Name of the source of placeholders.
+pub(crate) const PLACEHOLDER: &str = "a placeholder";
+
+/// Queries the data sources that this machine can reach.
+pub(crate) struct DataSourceResolver {
+    sources: Vec<Arc<dyn MetadataSource>>,
+    unknown: Unknown,
+    /// Committed revision and its answers, which are not queried again.
+    fixed: (String, BTreeMap<String, Value>),
+    origins: BTreeMap<String, AnswerOrigin>,
+}
+
+impl DataSourceResolver {
+    /// Creates the sources for the file at `file`. `clusters` is the directory for the state of clusters.
+    pub(crate) fn new(file: &Path, clusters: &Path) -> DataSourceResolver {
+        let directory = file.parent().unwrap_or(Path::new(""));
+        let mut sources: Vec<Arc<dyn MetadataSource>> = vec![
+            Arc::new(SimSource),
+            Arc::new(EnvSource),
+            Arc::new(FileSource::new(directory)),
+            Arc::new(HttpSource::default()),
+            Arc::new(TerraformSource { directory: directory.to_owned() }),
+            Arc::new(VarsSource::new(clusters)),
+            Arc::new(DockerSource { default_socket: kit_swarm::engine_socket().map_err(|why| why.to_string()) }),
+        ];
+        sources.extend(PROVIDERS.providers.iter().filter_map(|provider| Some(provider.data_source?())));
+        DataSourceResolver {
+            sources,
+            unknown: Unknown::Refused,
+            fixed: (String::new(), BTreeMap::new()),
+            origins: BTreeMap::new(),
+        }
+    }
+
+    /// Queries only sources that need no network. All others get placeholders.
+    pub(crate) fn offline(mut self) -> DataSourceResolver {
+        self.sources.retain(|source| OFFLINE.contains(&source.name()));
+        DataSourceResolver { unknown: Unknown::Placeholder, ..self }
+    }
+
+    /// Keeps these answers of the committed revision, for a change of a cluster.
+    pub(crate) fn keeping(self, revision: String, answers: BTreeMap<String, Value>) -> DataSourceResolver {
+        DataSourceResolver { fixed: (revision, answers), ..self }
+    }
+
+    /// Records that a snapshot contains these answers.
+    pub(crate) fn answered_by<'k>(&mut self, keys: impl Iterator<Item = &'k String>, file: &str, at: Option<String>) {
+        let asked = AnswerOrigin { by: file.to_owned(), at };
+        self.origins.extend(keys.map(|key| (key.clone(), asked.clone())));
+    }
+
+    /// Returns the origin of each answer.
+    pub(crate) fn into_origins(self) -> BTreeMap<String, AnswerOrigin> {
+        self.origins
+    }
+
+    /// Queries a round of data sources.
+    pub(crate) fn answer(&mut self, lookups: &[Lookup]) -> Answers {
+        let mut answers = Vec::with_capacity(lookups.len());
+        let mut unanswered = Vec::new();
+        let mut open: Vec<(&Lookup, Arc<dyn MetadataSource>)> = Vec::new();
+        for lookup in lookups {
+            let (revision, fixed) = &self.fixed;
+            if let Some(value) = fixed.get(&lookup.key) {
+                let by = format!("{revision} (committed)");
+                answers.push((lookup.key.clone(), Answer { by: by.clone(), ..Answer::from(value.clone()) }));
+                self.note(lookup, &by, None);
+                continue;
+            }
+            match self.source(lookup) {
+                Some(source) => open.push((lookup, source)),
+                None if self.unknown == Unknown::Placeholder => {
+                    self.note(lookup, PLACEHOLDER, None);
+                    let answer = Answer { by: PLACEHOLDER.to_owned(), ..Answer::from(lookup.placeholder.clone()) };
+                    answers.push((lookup.key.clone(), answer));
+                }
+                None => {
+                    let why = match self.unknown {
+                        Unknown::OfATest => "tests can query only `meta.sim`",
+                        _ => "this kitc does not support that provider",
+                    };
+                    let message = format!("meta.{}: {why}", lookup.key);
+                    unanswered.push(no_answer(lookup, message, None));
+                }
+            }
+        }
+        let questions = open.iter().map(|(lookup, source)| (Arc::clone(source), question(lookup))).collect();
+        let at = now_rfc3339();
+        for ((lookup, _), asked) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
+            match read(lookup, asked) {
+                Ok(answer) => {
+                    self.note(lookup, &answer.by, Some(at.clone()));
+                    answers.push((lookup.key.clone(), answer));
+                }
+                Err(found) => unanswered.push(*found),
+            }
+        }
+        if unanswered.is_empty() { Ok(answers) } else { Err(unanswered) }
+    }
+
+    fn note(&mut self, lookup: &Lookup, by: &str, at: Option<String>) {
+        self.origins.insert(lookup.key.clone(), AnswerOrigin { by: by.to_owned(), at });
+    }
+
+    fn source(&self, lookup: &Lookup) -> Option<Arc<dyn MetadataSource>> {
+        let root = lookup.path.split('.').next()?;
+        self.sources.iter().find(|source| source.name() == root).cloned()
+    }
+}
+
+fn question(lookup: &Lookup) -> MetadataQuery {
+    MetadataQuery {
+        path: lookup.path.split_once('.').map_or("", |(_, path)| path).to_owned(),
+        arguments: lookup.args.clone(),
+        provider: lookup.provider.clone(),
+        cluster: lookup.cluster.clone(),
+    }
+}
+
+/// Converts an answer for the compiler. A missing value is `none` if the declared type allows it, otherwise an error.
+fn read(lookup: &Lookup, asked: Result<MetadataAnswer, MetadataError>) -> Result<Answer, Box<Diagnostic>> {
+    let failed = |why: String, help| Box::new(no_answer(lookup, format!("meta.{}: {why}", lookup.key), help));
+    match asked {
+        Ok(MetadataAnswer { value: MetadataValue::Text(text), by }) => {
+            Ok(Answer { value: ParamValue::Text(text), by, span: None, parts: None })
+        }
+        Ok(MetadataAnswer { value: MetadataValue::Data(value), by }) => Ok(Answer { by, ..Answer::from(value) }),
+        Ok(MetadataAnswer { value: MetadataValue::Secret(text), by }) if lookup.secret => {
+            read(lookup, Ok(MetadataAnswer::text(text.expose(), by)))
+        }
+        Ok(MetadataAnswer { value: MetadataValue::Secret(_), .. }) => {
+            Err(failed("the value is sensitive".to_owned(), Some("declare its type as `secret<string>`".to_owned())))
+        }
+        Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) if lookup.optional => {
+            Ok(Answer { by: why, ..Answer::from(Value::Null) })
+        }
+        Ok(MetadataAnswer { value: MetadataValue::Absent(why), .. }) => Err(failed(why, suggested_fix(lookup))),
+        Err(error) => Err(failed(error.why, error.help)),
+    }
+}
+
+/// Returns the suggested fix for a missing value, if the file itself declares the data source.
+fn suggested_fix(lookup: &Lookup) -> Option<String> {
+    let (root, path) = lookup.path.split_once('.')?;
+    let set = match (root, &lookup.cluster) {
+        ("env" | "file" | "http" | "terraform", _) => String::new(),
+        ("vars", Some(cluster)) => format!("set it: kitc metadata set {path}=VALUE --cluster {cluster}; or, "),
+        _ => return None,
+    };
+    Some(format!("{set}to allow a missing value, add `?` to its type; the value is then `none`"))
+}
+
+fn no_answer(lookup: &Lookup, message: String, help: Option<String>) -> Diagnostic {
+    let help = help.unwrap_or_else(|| match lookup.secret {
+        true => "to check the file without this secret, add --metadata SNAPSHOT.json".to_owned(),
+        false => format!("add --metadata SNAPSHOT.json, with an answer for the key {:?}", lookup.key),
+    });
+    Diagnostic::error(codes::NO_ANSWER, lookup.span, message).with_help(help)
+}
+
+/// Queries a round of data sources for tests. Only the simulated cloud is available, because its answers are reproducible.
+pub(crate) fn answer(lookups: &[Lookup]) -> Answers {
+    let mut resolver = DataSourceResolver::new(Path::new(""), Path::new(""));
+    resolver.sources.retain(|source| source.name() == "sim");
+    resolver.unknown = Unknown::OfATest;
+    resolver.answer(lookups)
+}

@@ -1,0 +1,229 @@
+//! A cluster file with its parameters, and its compilation to the resource graph.
+
+pub(crate) mod arguments;
+pub(crate) mod find_files;
+pub(crate) mod load;
+
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use kit_compiler::{Compiled, Inputs, MAX_LOOKUP_ROUNDS, ParameterValue, Step};
+use kit_graph::{Graph, SecretText};
+use kit_lang::SourceId;
+use kit_lang::ast::{AstNode as _, Decl};
+
+use self::load::{load, load_program};
+use crate::data_sources::{AnswerOrigin, DataSourceResolver, PLACEHOLDER};
+use crate::failure::Failure;
+use crate::files::{STANDARD_INPUT, display_path};
+use crate::input::arguments::InputArgs;
+use crate::output::console::Console;
+use crate::output::findings::Findings;
+use crate::output::formats;
+use crate::output::printable::printable;
+use crate::state_directory::default_state_directory;
+
+/// Result of a compilation.
+pub(crate) struct Built {
+    pub(crate) graph: Graph,
+    /// Canonical bytes of the graph.
+    pub(crate) bytes: Vec<u8>,
+    /// Given secrets, by their names in the graph.
+    pub(crate) secrets: BTreeMap<String, SecretText>,
+    /// Values of the file's parameters.
+    pub(crate) parameters: Vec<ParameterValue>,
+    /// Source of the compiled file.
+    pub(crate) root: SourceId,
+}
+
+/// A file and its inputs.
+#[derive(Debug, Args)]
+pub(crate) struct Input {
+    /// Cluster file; - reads standard input
+    #[arg(value_name = "FILE")]
+    pub(crate) file: PathBuf,
+
+    #[command(flatten)]
+    pub(crate) input_args: InputArgs,
+}
+
+impl Input {
+    /// Combines a file with its inputs.
+    pub(crate) fn new(file: PathBuf, input_args: InputArgs) -> Input {
+        Input { file, input_args }
+    }
+
+    /// Returns the path of the file.
+    pub(crate) fn file(&self) -> &Path {
+        &self.file
+    }
+
+    /// Compiles the file. Prints all diagnostics.
+    pub(crate) fn graph(&self, console: &mut Console) -> Result<Graph, Failure> {
+        let mut resolver = DataSourceResolver::new(&self.file, default_state_directory());
+        Ok(self.built(&mut resolver, console)?.graph)
+    }
+
+    /// Compiles the file without a network. Also returns the source of each data source's answer; those that need a network get
+    /// placeholders.
+    pub(crate) fn offline_graph(
+        &self,
+        console: &mut Console,
+    ) -> Result<(Graph, BTreeMap<String, AnswerOrigin>), Failure> {
+        self.build_offline(console).map(|(built, origins)| (built.graph, origins))
+    }
+
+    /// Compiles the file like [`Self::offline_graph`]. Also returns a shell command that runs `subcommand` with the same file and inputs.
+    pub(crate) fn offline_graph_with_command(
+        &self,
+        subcommand: &str,
+        console: &mut Console,
+    ) -> Result<(Graph, String), Failure> {
+        let (built, _) = self.build_offline(console)?;
+        Ok((built.graph, self.input_args.command(subcommand, &self.file, &built.parameters)))
+    }
+
+    fn build_offline(&self, console: &mut Console) -> Result<(Built, BTreeMap<String, AnswerOrigin>), Failure> {
+        let mut resolver = DataSourceResolver::new(&self.file, default_state_directory()).offline();
+        let built = self.built(&mut resolver, console)?;
+        let asked = resolver.into_origins();
+        let open = asked.iter().filter(|(_, asked)| asked.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
+        let open: Vec<String> = open.collect();
+        if !open.is_empty() {
+            let keys = printable(&open.join(", ")).into_owned();
+            writeln!(
+                console.err(),
+                "no network is used: placeholder values for {keys}; --metadata SNAPSHOT.json gives the real ones"
+            )?;
+        }
+        Ok((built, asked))
+    }
+
+    /// Returns a JSON Schema of the file's parameters. None if the file has errors.
+    pub(crate) fn schema(&self, findings: &mut Findings) -> Option<(Vec<u8>, SourceId)> {
+        let root = load_program(&self.file, findings).filter(|_| !findings.has_errors())?;
+        match kit_compiler::parameter_schema(&mut findings.sources, root) {
+            // All keys are strings, so serialization cannot fail.
+            Ok(schema) => Some((format!("{schema:#}\n").into_bytes(), root)),
+            Err(found) => {
+                findings.diagnostics.extend(found.diagnostics);
+                findings.omitted += found.omitted;
+                None
+            }
+        }
+    }
+
+    /// Returns the declaration of the parameter or `let` called `name`.
+    pub(crate) fn declaration(&self, name: &str) -> Option<Declared> {
+        if self.file == Path::new(STANDARD_INPUT) {
+            return None;
+        }
+        let mut sources = kit_compiler::Sources::default();
+        let (root, _) = load(&self.file, &mut sources);
+        let source = sources.get(root)?;
+        let parse = kit_lang::parse(&source.text);
+        let (span, is_param) = parse.file().declarations().find_map(|one| match one {
+            Decl::Param(param) if param.name()?.text() == name => Some((param.span(root), true)),
+            Decl::Let(value) if value.name()?.text() == name => Some((value.span(root), false)),
+            _ => None,
+        })?;
+        let text = source.text.get(span.start as usize..span.end as usize)?;
+        let (first, last) = (source.position(span.start), source.position(span.end));
+        Some(Declared {
+            name: name.to_owned(),
+            is_param,
+            file: source.name.clone(),
+            text: text.lines().next().unwrap_or_default().to_owned(),
+            line: first.line,
+            last_line: last.line,
+            column: first.column,
+        })
+    }
+
+    /// Compiles the file. Prints all diagnostics.
+    pub(crate) fn built(&self, resolver: &mut DataSourceResolver, console: &mut Console) -> Result<Built, Failure> {
+        let mut findings = Findings::default();
+        let built = self.compile(&mut findings, resolver);
+        if !findings.diagnostics.is_empty() {
+            formats::show(&findings, console);
+        }
+        built.ok_or(Failure::Reported)
+    }
+
+    pub(crate) fn compile(&self, findings: &mut Findings, resolver: &mut DataSourceResolver) -> Option<Built> {
+        let (root, inputs) = self.read(findings)?;
+        self.compile_with_lookups(root, inputs, findings, resolver)
+    }
+
+    /// Reads the file and its inputs. None if either has errors.
+    pub(crate) fn read(&self, findings: &mut Findings) -> Option<(SourceId, Inputs)> {
+        let root = load_program(&self.file, findings);
+        let (inputs, wrong) = self.input_args.read(&mut findings.sources);
+        findings.diagnostics.extend(wrong);
+        let root = root?;
+        if findings.has_errors() {
+            // Report all other errors of the file and its inputs in the same run.
+            let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
+            findings.diagnostics.extend(found.diagnostics);
+            findings.omitted += found.omitted;
+            return None;
+        }
+        Some((root, inputs))
+    }
+
+    pub(crate) fn compile_with_lookups(
+        &self,
+        root: SourceId,
+        mut inputs: Inputs,
+        findings: &mut Findings,
+        resolver: &mut DataSourceResolver,
+    ) -> Option<Built> {
+        // One more than the rounds: the last iteration ends with a graph or an error.
+        for _ in 0..=MAX_LOOKUP_ROUNDS {
+            match kit_compiler::compile(&mut findings.sources, root, &inputs) {
+                Step::Done(compiled) => {
+                    findings.diagnostics.extend(compiled.warnings);
+                    if let Some(path) = self.input_args.snapshot() {
+                        let at = inputs.snapshot_asked_at().map(str::to_owned);
+                        resolver.answered_by(compiled.graph.lookups.keys(), &display_path(path), at);
+                    }
+                    let Compiled { graph, bytes, secrets, parameters, .. } = *compiled;
+                    return Some(Built { graph, bytes, secrets, parameters, root });
+                }
+                Step::Failed(found) => {
+                    findings.diagnostics.extend(found.diagnostics);
+                    findings.omitted += found.omitted;
+                    return None;
+                }
+                Step::Need(asked) => match resolver.answer(&asked) {
+                    Ok(answers) => inputs.answer(answers),
+                    Err(unanswered) => {
+                        findings.diagnostics.extend(unanswered);
+                        return None;
+                    }
+                },
+            }
+        }
+        None
+    }
+}
+
+/// Declaration of a parameter or a `let`.
+#[derive(Debug)]
+pub(crate) struct Declared {
+    pub(crate) name: String,
+    /// True for a parameter, false for a `let`.
+    pub(crate) is_param: bool,
+    /// Name of the file.
+    pub(crate) file: String,
+    /// Text of the first line.
+    pub(crate) text: String,
+    /// Number of the first line, from 1.
+    pub(crate) line: u32,
+    /// Number of the last line.
+    pub(crate) last_line: u32,
+    /// Column of the first character, from 1.
+    pub(crate) column: u32,
+}

@@ -1,0 +1,204 @@
+//! Inputs of a file: parameters, secrets and answers of data sources.
+
+mod secrets;
+mod toml_files;
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::Args;
+use kit_compiler::{Inputs, ParameterValue, Sources};
+use kit_graph::parse_duration_ms;
+use kit_lang::{Diagnostic, MAX_DIAGNOSTICS, SourceId, Span};
+
+use crate::{codes, files};
+
+/// Prefix of the environment variables that set parameters.
+const VARIABLE_PREFIX: &str = "KIT_PARAM_";
+
+const HEADING: &str = "Inputs";
+
+/// Options for the inputs of a file.
+#[derive(Clone, Debug, Default, Args)]
+pub(crate) struct InputArgs {
+    /// Set a parameter; may be repeated. Lists, maps and records are JSON: 'zones=["a", "b"]'
+    #[arg(long, help_heading = HEADING, value_name = "NAME=VALUE", value_parser = assignment)]
+    set: Vec<String>,
+
+    /// Read parameters from a file: .kit (lines such as `size = 6`), .toml or .json; may be repeated
+    ///
+    /// Precedence, highest first: --secret, --set, environment variables KIT_PARAM_NAME, --params. Later files override earlier
+    /// ones. A file with secrets must be readable only by its owner. Environment variables for unknown parameters are ignored.
+    #[arg(long, help_heading = HEADING, value_name = "FILE")]
+    params: Vec<PathBuf>,
+
+    /// Read a secret parameter: NAME=@FILE, NAME=env:VARIABLE, or NAME=@- for standard input; may be repeated
+    ///
+    /// One line break at the end of the text is removed.
+    #[arg(long, help_heading = HEADING, value_name = "NAME=FROM")]
+    secret: Vec<String>,
+
+    /// Read the answers of all data sources from a snapshot, without a network
+    #[arg(long, help_heading = HEADING, value_name = "SNAPSHOT.json")]
+    metadata: Option<PathBuf>,
+}
+
+/// Checks that an argument has the form NAME=VALUE. The compiler checks name and value.
+pub(crate) fn assignment(text: &str) -> Result<String, String> {
+    match text.split_once('=') {
+        Some((name, _)) if !name.is_empty() => Ok(text.to_owned()),
+        _ => Err("expected NAME=VALUE, such as size=4".to_owned()),
+    }
+}
+
+impl InputArgs {
+    /// Returns true if neither an option nor an environment variable gives an input.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.set.is_empty()
+            && self.secret.is_empty()
+            && self.params.is_empty()
+            && self.metadata.is_none()
+            && variables().next().is_none()
+    }
+
+    /// Returns the inputs with another value for a parameter.
+    pub(crate) fn with(mut self, name: &str, text: &str) -> InputArgs {
+        self.set.retain(|assignment| assignment.split('=').next() != Some(name));
+        self.set.push(format!("{name}={text}"));
+        self
+    }
+
+    /// True if the given parameters replace all of the committed revision.
+    pub(crate) fn replaces_all(&self) -> bool {
+        !self.params.is_empty()
+    }
+
+    /// Returns the snapshot of data sources, if one was given.
+    pub(crate) fn snapshot(&self) -> Option<&Path> {
+        self.metadata.as_deref()
+    }
+
+    /// Returns a shell command that runs `subcommand` with `file` and these inputs. It repeats the environment variables that set
+    /// one of the file's `parameters`, except secret ones.
+    pub(crate) fn command(&self, subcommand: &str, file: &Path, parameters: &[ParameterValue]) -> String {
+        let is_public = |variable: &str| {
+            let parameter = parameters.iter().find(|parameter| parameter.name == parameter_of(variable));
+            parameter.is_some_and(|parameter| !has_secret(&parameter.value))
+        };
+        let path = |path: &Path| shell_word(&path.to_string_lossy());
+        let mut words = Vec::new();
+        for (variable, value) in variables().filter(|(variable, _)| is_public(variable)) {
+            words.push(format!("{variable}={}", shell_word(&value.to_string_lossy())));
+        }
+        words.push(format!("kitc {subcommand} {}", path(file)));
+        words.extend(self.params.iter().map(|file| format!("--params {}", path(file))));
+        words.extend(self.set.iter().map(|assignment| format!("--set {}", shell_word(assignment))));
+        words.extend(self.secret.iter().map(|source| format!("--secret {}", shell_word(source))));
+        words.extend(self.metadata.iter().map(|file| format!("--metadata {}", path(file))));
+        words.join(" ")
+    }
+
+    /// Reads all inputs, and returns them with their errors. Options override environment variables, which override files.
+    pub(crate) fn read(&self, sources: &mut Sources) -> (Inputs, Vec<Diagnostic>) {
+        let mut inputs = Inputs::new();
+        let mut found = Vec::new();
+        for path in &self.params {
+            let (source, unreadable) = crate::input::load::load(path, sources);
+            match unreadable {
+                Some(unreadable) => found.push(unreadable),
+                None => {
+                    let mut wrong = parameters(&mut inputs, sources, path, source);
+                    // The first errors of a generated file are enough.
+                    wrong.truncate(MAX_DIAGNOSTICS);
+                    if !wrong.is_empty() {
+                        // The file may contain secrets, so diagnostics must not quote it.
+                        sources.hide_all(source);
+                        found.extend(wrong);
+                    }
+                }
+            }
+        }
+        for (variable, value) in variables() {
+            match value.into_string() {
+                Ok(value) => inputs.variable(sources, &variable, &parameter_of(&variable), &value),
+                Err(_) => {
+                    let source = sources.add(variable.as_str(), "");
+                    let message = format!("environment variable {variable} is not valid UTF-8");
+                    found.push(Diagnostic::error(codes::BAD_VARIABLE, Span { source, start: 0, end: 0 }, message));
+                }
+            }
+        }
+        for assignment in &self.set {
+            found.extend(inputs.set(sources, assignment).err().map(|wrong| *wrong));
+        }
+        found.extend(secrets::read(&self.secret, &mut inputs, sources));
+        if let Some(path) = &self.metadata {
+            let (source, unreadable) = crate::input::load::load(path, sources);
+            match unreadable {
+                Some(unreadable) => found.push(unreadable),
+                None => found.extend(inputs.snapshot(sources, source).err().into_iter().flatten()),
+            }
+        }
+        (inputs, found)
+    }
+}
+
+/// True if a value is a secret, or contains one.
+fn has_secret(value: &kit_graph::Value) -> bool {
+    let properties = kit_graph::Properties::from_iter([(String::new(), value.clone())]);
+    let mut names = std::collections::BTreeSet::new();
+    kit_graph::secrets_in(&properties, &mut names);
+    !names.is_empty()
+}
+
+/// Quotes an argument for a shell, unless it is plain like `size=9` or `leader@60s+30s`.
+pub(crate) fn shell_word(text: &str) -> String {
+    let is_plain =
+        !text.is_empty() && text.chars().all(|letter| letter.is_ascii_alphanumeric() || "=@+-_./:,".contains(letter));
+    shlex::try_quote(text).ok().filter(|_| !is_plain).map_or_else(|| text.to_owned(), Into::into)
+}
+
+/// Returns the environment variables that set parameters, sorted by name to make runs reproducible.
+fn variables() -> impl Iterator<Item = (String, OsString)> {
+    let ours = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value)));
+    let mut all: Vec<(String, OsString)> =
+        ours.filter(|(name, _)| name.len() > VARIABLE_PREFIX.len() && name.starts_with(VARIABLE_PREFIX)).collect();
+    all.sort();
+    all.into_iter()
+}
+
+/// Returns the parameter of an environment variable: `KIT_PARAM_SSH_KEY` sets `ssh_key`. Names with lower-case letters are kept.
+fn parameter_of(variable: &str) -> String {
+    let name = variable.strip_prefix(VARIABLE_PREFIX).unwrap_or(variable);
+    if name.contains(|letter: char| letter.is_lowercase()) { name.to_owned() } else { name.to_lowercase() }
+}
+
+/// Reads a parameter file. The extension selects the format: `.kit`, `.toml`, otherwise JSON.
+fn parameters(inputs: &mut Inputs, sources: &mut Sources, path: &Path, source: SourceId) -> Vec<Diagnostic> {
+    let private = files::is_private(path);
+    let is = |wanted: &str| path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case(wanted));
+    if is("kit") {
+        inputs.params_in_kit(sources, source, private);
+        Vec::new()
+    } else if is("toml") {
+        toml_files::parameters(inputs, sources, source, private)
+    } else {
+        inputs.params_file(sources, source, private).err().unwrap_or_default()
+    }
+}
+
+pub(crate) fn duration(text: &str) -> Result<Duration, String> {
+    parse_duration_ms(text).map(Duration::from_millis).map_err(|wrong| wrong.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn variables_name_parameters() {
+        assert_eq!(parameter_of("KIT_PARAM_SSH_KEY"), "ssh_key");
+        assert_eq!(parameter_of("KIT_PARAM_sshKey"), "sshKey");
+    }
+}

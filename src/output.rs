@@ -1,0 +1,19 @@
+//! Everything that a command prints: text for people, and JSON, SARIF and JUnit for programs.
+
+pub(crate) mod confirm;
+pub(crate) mod console;
+pub(crate) mod event_text;
+pub(crate) mod findings;
+pub(crate) mod formats;
+pub(crate) mod github;
+pub(crate) mod json_diagnostics;
+pub(crate) mod junit;
+pub(crate) mod log;
+pub(crate) mod plan;
+pub(crate) mod printable;
+pub(crate) mod progress;
+pub(crate) mod render;
+pub(crate) mod sarif;
+pub(crate) mod status;
+pub(crate) mod timeline;
+pub(crate) mod timestamp;

@@ -1,0 +1,59 @@
+//! Confirmation prompts.
+
+use std::io::{BufRead as _, IsTerminal as _, Write as _};
+
+use kit_lang::Code;
+
+use crate::failure::Failure;
+use crate::output::console::Console;
+
+/// Prompts for confirmation unless `yes` is set. Fails if the answer is not `yes`.
+pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Result<(), Failure> {
+    if yes {
+        return Ok(());
+    }
+    console.flush()?;
+    if !std::io::stdin().is_terminal() {
+        return Err(refused("a confirmation is needed, but standard input is not a terminal")
+            .with_help("add --yes to skip the prompt"));
+    }
+    let err = console.err();
+    // An error on standard error has nowhere to be reported.
+    let _ = write!(err, "{question} Type `yes` to continue: ").and_then(|()| err.flush());
+    let mut answer = String::new();
+    std::io::stdin()
+        .lock()
+        .read_line(&mut answer)
+        .map_err(|error| refused(&format!("cannot read the answer: {error}")))?;
+    if answer.trim() == "yes" { Ok(()) } else { Err(refused("not confirmed; nothing was changed")) }
+}
+
+/// Prompts for the cluster's name unless `given` contains it. Fails if the answer is another name.
+pub(crate) fn confirm_by_name(
+    console: &mut Console,
+    question: &str,
+    name: &str,
+    given: Option<&str>,
+) -> Result<(), Failure> {
+    if given == Some(name) {
+        return Ok(());
+    }
+    console.flush()?;
+    if !std::io::stdin().is_terminal() {
+        return Err(refused("a confirmation is needed, but standard input is not a terminal")
+            .with_help("nothing was deleted. Run the command in a terminal; `kitc destroy --help` describes --yes"));
+    }
+    let err = console.err();
+    // An error on standard error has nowhere to be reported.
+    let _ = write!(err, "{question} Type the cluster's name to continue: ").and_then(|()| err.flush());
+    let mut answer = String::new();
+    std::io::stdin()
+        .lock()
+        .read_line(&mut answer)
+        .map_err(|error| refused(&format!("cannot read the answer: {error}")))?;
+    if answer.trim() == name { Ok(()) } else { Err(refused("the name does not match; nothing was changed")) }
+}
+
+fn refused(why: &str) -> Failure {
+    Failure::new(Code(kit_system::codes::NOT_CONFIRMED), why)
+}

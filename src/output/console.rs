@@ -1,0 +1,95 @@
+//! Output streams of a command: results on standard output, diagnostics on standard error.
+
+use std::io::{self, BufWriter, IsTerminal, Stderr, Stdout, Write};
+
+use clap::ValueEnum;
+
+use crate::failure::Failure;
+use crate::output::printable::{printable, printable_line};
+
+/// Buffer size of standard output. A graph can have several megabytes.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+/// Use of colours in the output.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Color {
+    /// On a terminal, unless NO_COLOR is set
+    #[default]
+    Auto,
+    /// Always
+    Always,
+    /// Never
+    Never,
+}
+
+/// Standard output and standard error, with their colour settings.
+pub(crate) struct Console {
+    out: BufWriter<Stdout>,
+    err: Stderr,
+    color_out: bool,
+    color_err: bool,
+}
+
+impl Console {
+    /// Opens the streams and determines which of them are coloured.
+    pub(crate) fn new(color: Color) -> Console {
+        let allowed = std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+        let dumb = || std::env::var_os("TERM").is_some_and(|term| term == "dumb");
+        let colored = |terminal: bool| match color {
+            Color::Always => true,
+            Color::Never => false,
+            Color::Auto => terminal && allowed && !dumb(),
+        };
+        let (out, err) = (io::stdout(), io::stderr());
+        let (color_out, color_err) = (colored(out.is_terminal()), colored(err.is_terminal()));
+        Console { out: BufWriter::with_capacity(BUFFER_BYTES, out), err, color_out, color_err }
+    }
+
+    /// Returns standard output.
+    pub(crate) fn out(&mut self) -> &mut impl Write {
+        &mut self.out
+    }
+
+    /// Returns standard error. Flushes standard output first, so that the order of the output is kept.
+    pub(crate) fn err(&mut self) -> &mut impl Write {
+        let _ = self.out.flush();
+        &mut self.err
+    }
+
+    /// Returns true if standard output is coloured.
+    pub(crate) fn color_out(&self) -> bool {
+        self.color_out
+    }
+
+    /// Returns true if standard error is coloured.
+    pub(crate) fn color_err(&self) -> bool {
+        self.color_err
+    }
+
+    /// Returns true if standard output and standard error are terminals.
+    pub(crate) fn is_interactive(&self) -> bool {
+        io::stdout().is_terminal() && io::stderr().is_terminal()
+    }
+
+    /// Flushes standard output.
+    pub(crate) fn flush(&mut self) -> Result<(), Failure> {
+        Ok(self.out.flush()?)
+    }
+
+    /// Prints a failure on standard error.
+    pub(crate) fn fail(&mut self, failure: &Failure) {
+        let Failure::Coded(failure) = failure else { return };
+        let (bold, red, cyan, plain) =
+            if self.color_err { ("\x1b[1m", "\x1b[31m", "\x1b[36m", "\x1b[0m") } else { ("", "", "", "") };
+        let mut text =
+            format!("{bold}{red}error{plain}{bold}[{}]{plain}: {}\n", failure.code, printable_line(&failure.message));
+        for cause in &failure.causes {
+            text.push_str(&format!("  {}\n", printable_line(cause)));
+        }
+        if let Some(help) = &failure.help {
+            text.push_str(&format!("  {cyan}help:{plain} {}\n", printable(help)));
+        }
+        // An error on standard error has nowhere to be reported.
+        let _ = self.err().write_all(text.as_bytes());
+    }
+}

@@ -1,0 +1,205 @@
+//! Log of `kitc apply` and `kitc boot` on standard error: events of controllers, and their requests.
+//!
+//! The variable `KIT_LOG` sets the level, and `KIT_LOG_FORMAT` the format. Only Kit's own messages are logged: those of libraries could contain secrets.
+//! With `KIT_TRACE=FILE`, every command appends its requests to the provider to that file.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::sync::{Arc, Mutex};
+
+use clap::{Args, ValueEnum};
+use kit_model::{Level, TRACE_TARGET};
+use kit_system::event_log::{EventRecord, EventSink};
+use tracing::field::{Field, Visit};
+use tracing::{Subscriber, debug, error, info, warn};
+use tracing_subscriber::filter::{EnvFilter, FilterExt as _, LevelFilter, filter_fn};
+use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields, FormattedFields};
+use tracing_subscriber::layer::{Layer, SubscriberExt as _};
+use tracing_subscriber::registry::LookupSpan;
+use tracing_subscriber::util::SubscriberInitExt as _;
+
+use crate::output::event_text::Line;
+use crate::output::formats::Format;
+use crate::output::progress;
+use crate::output::timestamp::now_ms;
+
+/// Options of the log.
+#[derive(Debug, Default, Args)]
+pub(crate) struct LogOptions {
+    /// Format of the log on standard error: text or json. KIT_LOG=debug adds all requests
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        env = "KIT_LOG_FORMAT",
+        hide_env = true,
+        value_enum,
+        default_value_t,
+        hide_possible_values = true
+    )]
+    log_format: LogFormat,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+enum LogFormat {
+    /// One line of text per event
+    #[default]
+    Text,
+    /// One JSON object per line
+    Json,
+}
+
+impl LogOptions {
+    /// Starts the log of this process.
+    pub(crate) fn start(&self, color: bool) {
+        let level = EnvFilter::builder().with_default_directive(LevelFilter::INFO.into()).with_env_var("KIT_LOG");
+        let filter = level.from_env_lossy().and(filter_fn(|metadata| metadata.target().starts_with("kit")));
+        let output = tracing_subscriber::fmt::layer().with_writer(|| Output);
+        let layer = match self.log_format {
+            LogFormat::Text => output.event_format(Text { color }).boxed(),
+            LogFormat::Json => output.json().flatten_event(true).boxed(),
+        };
+        // Fails only if the log was started before.
+        let _ = tracing_subscriber::registry().with(layer.with_filter(filter)).with(trace_layer()).try_init();
+    }
+}
+
+/// Starts the trace of a command without a log.
+pub(crate) fn start_trace() {
+    if let Some(layer) = trace_layer() {
+        let _ = tracing_subscriber::registry().with(layer).try_init();
+    }
+}
+
+/// Returns the layer that writes one JSON object for each request to the file in `KIT_TRACE`. A command also runs if it cannot open it.
+fn trace_layer<S: Subscriber + for<'a> LookupSpan<'a>>() -> Option<impl Layer<S>> {
+    let path = std::env::var_os("KIT_TRACE").filter(|path| !path.is_empty())?;
+    let file = OpenOptions::new().create(true).append(true).open(&path).inspect_err(|error| {
+        let _ = writeln!(io::stderr(), "warning: cannot write the trace to {}: {error}", path.display());
+    });
+    let output = tracing_subscriber::fmt::layer().with_writer(Mutex::new(file.ok()?));
+    let json = output.json().flatten_event(true).with_level(false).with_target(false);
+    Some(json.with_filter(filter_fn(|metadata| metadata.target() == TRACE_TARGET)))
+}
+
+/// Standard error, above the progress line of a terminal.
+struct Output;
+
+impl Write for Output {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        // Ignore write errors on standard error.
+        let _ = progress::suspended(|| io::stderr().write_all(bytes));
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Adds the events of controllers to the log.
+pub(crate) struct LoggedEvents;
+
+impl EventSink for LoggedEvents {
+    fn event(&self, event: &EventRecord) {
+        let EventRecord { controller, code, report, .. } = event;
+        let member = controller.as_ref().map(|member| member.as_str());
+        let (kind, message) = (report.kind.as_str(), &report.message);
+        let address = report.address.as_ref().map(|address| address.as_str());
+        macro_rules! log {
+            ($level:ident) => {
+                $level!(member, kind, address, code = code.as_deref(), "{message}")
+            };
+        }
+        match report.level {
+            Level::Debug => log!(debug),
+            Level::Info => log!(info),
+            Level::Warn => log!(warn),
+            Level::Error => log!(error),
+        }
+    }
+}
+
+/// Text format: events as `kitc events` prints them, and other messages with their fields.
+struct Text {
+    color: bool,
+}
+
+impl<S, N> FormatEvent<S, N> for Text
+where
+    S: Subscriber + for<'a> LookupSpan<'a>,
+    N: for<'a> FormatFields<'a> + 'static,
+{
+    fn format_event(
+        &self,
+        context: &FmtContext<'_, S, N>,
+        mut writer: Writer<'_>,
+        event: &tracing::Event<'_>,
+    ) -> fmt::Result {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        let mut take = |name: &str| fields.0.remove(name);
+        let (member, kind, address, code) = (take("member"), take("kind"), take("address"), take("code"));
+        let mut message = take("message").unwrap_or_default();
+        let mut span_name = "log";
+        // Events of controllers have all fields themselves.
+        for span in context.event_scope().filter(|_| kind.is_none()).into_iter().flat_map(|scope| scope.from_root()) {
+            span_name = span.name();
+            if let Some(fields) = span.extensions().get::<FormattedFields<N>>() {
+                message.push_str(&format!(" {fields}"));
+            }
+        }
+        for (name, value) in &fields.0 {
+            message.push_str(&format!(" {name}={value}"));
+        }
+        let line = Line {
+            wall_ms: now_ms(),
+            member: member.as_deref(),
+            kind: kind.as_deref().unwrap_or(span_name),
+            address: address.as_deref(),
+            message: &message,
+            code: code.as_deref(),
+            level: match *event.metadata().level() {
+                tracing::Level::ERROR => Level::Error,
+                tracing::Level::WARN => Level::Warn,
+                tracing::Level::INFO => Level::Info,
+                _ => Level::Debug,
+            },
+        };
+        writeln!(writer, "{}", line.text(self.color))
+    }
+}
+
+/// Fields of a log event as text.
+#[derive(Default)]
+struct Fields(BTreeMap<&'static str, String>);
+
+impl Visit for Fields {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        self.0.insert(field.name(), value.to_owned());
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.0.insert(field.name(), format!("{value:?}"));
+    }
+}
+
+/// Returns the receiver of controllers' events: standard output for JSON, otherwise the log.
+pub(crate) fn events(format: Format) -> Arc<dyn EventSink> {
+    match format {
+        Format::Human => Arc::new(LoggedEvents),
+        Format::Json => Arc::new(JsonEvents),
+    }
+}
+
+/// Prints events as JSON on standard output.
+struct JsonEvents;
+
+impl EventSink for JsonEvents {
+    fn event(&self, event: &EventRecord) {
+        // The controller continues without a reader of its events.
+        let _ = writeln!(std::io::stdout(), "{}", serde_json::to_string(event).unwrap_or_default());
+    }
+}

@@ -1,0 +1,220 @@
+//! Output of a simulated run, as text and as JSON.
+
+use std::io::Write;
+
+use kit_model::Level;
+use kit_simulator::{Fault, Line, Run, ServiceOutage, SimulatedCluster, TimelineActor};
+
+use crate::failure::Failure;
+use crate::output::printable::printable_line;
+
+/// Returns true if the timeline shows a line without `--verbose`: routine events are left out.
+fn is_notable(line: &Line) -> bool {
+    match line.kind.as_str() {
+        "pending" => line.level > Level::Info,
+        "resolved" | "leads" | "follows" => false,
+        _ => line.level > Level::Debug,
+    }
+}
+
+/// Formats faults as the options that reproduce them.
+pub(crate) fn flags(faults: &[Fault]) -> Vec<String> {
+    faults.iter().map(ToString::to_string).collect()
+}
+
+/// Formats a duration: `34 s`, `3 min 5 s`.
+pub(crate) fn span(milliseconds: u64) -> String {
+    let seconds = milliseconds / 1000;
+    match (seconds / 60, seconds % 60) {
+        (0, seconds) => format!("{seconds} s"),
+        (minutes, 0) => format!("{minutes} min"),
+        (minutes, seconds) => format!("{minutes} min {seconds} s"),
+    }
+}
+
+/// Output of one run as text.
+pub(crate) struct Page<'a> {
+    run: &'a Run,
+    color: bool,
+    whole_ms: u64,
+}
+
+impl<'a> Page<'a> {
+    /// Creates the output of a run.
+    pub(crate) fn new(run: &'a Run, color: bool) -> Page<'a> {
+        Page { run, color, whole_ms: run.ready_ms.unwrap_or(run.ended_ms) }
+    }
+
+    /// Formats a time as minutes and seconds since the cluster was ready.
+    fn clock(&self, at_ms: u64) -> String {
+        let before = at_ms < self.whole_ms;
+        let tenths = at_ms.abs_diff(self.whole_ms) / 100;
+        let sign = if before { "-" } else { "" };
+        format!("{sign}{}:{:02}.{}", tenths / 600, tenths / 10 % 60, tenths % 10)
+    }
+
+    fn paint(&self, style: &str, text: &str) -> String {
+        if self.color && !style.is_empty() { format!("\x1b[{style}m{text}\x1b[0m") } else { text.to_owned() }
+    }
+
+    /// Writes the timeline and a summary.
+    pub(crate) fn show(&self, subject: &SimulatedCluster, verbose: bool, out: &mut impl Write) -> Result<(), Failure> {
+        let run = self.run;
+        let spec = subject.spec();
+        let groups: Vec<String> = spec.groups.values().map(|group| format!("{} {}", group.name, group.count)).collect();
+        writeln!(out, "{}: {}, in virtual time (0:00: the cluster is ready)", spec.cluster, groups.join(", "))?;
+        if subject.is_substituted() {
+            writeln!(out, "The simulated cloud replaces the file's provider.")?;
+        }
+        writeln!(out)?;
+        for line in run.lines.iter().filter(|line| verbose || is_notable(line)) {
+            let who = format!("{:<12}", line.who);
+            let style = match (line.kind.as_str(), line.level) {
+                ("broken", _) | (_, Level::Error) => "1;31",
+                (_, Level::Warn) => "33",
+                ("ready" | "recovered" | "converged", _) => "32",
+                _ if line.who == TimelineActor::Fault => "31",
+                ("leader", _) => "36",
+                _ => "",
+            };
+            let clock = format!("{:>9}", self.clock(line.at_ms));
+            let what = match &line.address {
+                Some(address) if !line.what.contains(address.as_str()) => format!("{address}: {}", line.what),
+                _ => line.what.clone(),
+            };
+            writeln!(out, "{}  {}  {}", self.paint("2", &clock), self.paint("1", &who), self.paint(style, &what))?;
+        }
+        writeln!(out)?;
+        self.summary(out)
+    }
+
+    fn summary(&self, out: &mut impl Write) -> Result<(), Failure> {
+        let run = self.run;
+        for recovery in &run.recoveries {
+            let address = &recovery.address;
+            match recovery.healthy_ms {
+                // A run converges only if all members of the last revision are healthy.
+                None if run.violation.is_none() => writeln!(out, "{address} was removed before it recovered.")?,
+                None => writeln!(out, "{address} has not recovered.")?,
+                Some(whole_ms) => {
+                    let kept: Vec<&str> = [
+                        (recovery.same_ip, "the same IP"),
+                        (recovery.same_volume, "the same volume"),
+                        (recovery.same_node, "the same node"),
+                    ]
+                    .into_iter()
+                    .filter_map(|(kept, what)| kept.then_some(what))
+                    .collect();
+                    let machine = if recovery.other_machine { "a new machine" } else { "its old machine" };
+                    let with = if kept.is_empty() { String::new() } else { format!(" with {}", kept.join(", ")) };
+                    writeln!(
+                        out,
+                        "{address} recovered in {}: {machine}{with}.",
+                        span(whole_ms.saturating_sub(recovery.faulted_ms))
+                    )?;
+                }
+            }
+        }
+        for outage in &run.outages {
+            let service = printable_line(&outage.service);
+            match outage {
+                ServiceOutage { first_tasks: 0, .. } => writeln!(out, "Service {service} had no task at the start.")?,
+                ServiceOutage { is_down: true, .. } => writeln!(out, "Service {service} is still down at the end.")?,
+                ServiceOutage { longest_ms: 0, fewest_tasks, first_tasks, .. } => {
+                    writeln!(out, "Service {service} stayed up, with at least {fewest_tasks} of {first_tasks} tasks.")?;
+                }
+                ServiceOutage { longest_ms, .. } => {
+                    writeln!(out, "Service {service} was down for {} at the longest.", span(*longest_ms))?;
+                }
+            }
+        }
+        for outage in run.outages.iter().filter(|outage| outage.unplaced_tasks > 0) {
+            let tasks = crate::output::formats::counted(outage.unplaced_tasks as usize, "task");
+            writeln!(out, "No node fits {tasks} of service {}: check its placement.", printable_line(&outage.service))?;
+        }
+        if run.totals.stops > 0 {
+            let times = crate::output::formats::counted(run.totals.stops as usize, "time");
+            writeln!(out, "Kit stopped {times} because of a service, until the simulated operator stepped in.")?;
+        }
+        let census = &run.totals;
+        match &run.violation {
+            Some(violation) => {
+                writeln!(
+                    out,
+                    "{} at {}: {}",
+                    self.paint("1;31", "VIOLATED"),
+                    self.clock(violation.at_ms),
+                    violation.what
+                )?;
+                writeln!(out, "Invariant {}: never {}", violation.invariant, violation.never)?;
+                writeln!(out, "`kitc explain {}` describes it.", violation.invariant)?;
+            }
+            None => {
+                let made = run.ended_ms.saturating_sub(run.faults_over_ms);
+                let after = if run.faults.is_empty() {
+                    format!("Converged in {}", span(run.ready_ms.unwrap_or(run.ended_ms)))
+                } else {
+                    format!("Converged {} after the last fault", span(made))
+                };
+                writeln!(
+                    out,
+                    "{}: {} machines, {}, epoch {}; {} machines were created. No invariant was violated.",
+                    self.paint("1;32", &after),
+                    census.machines,
+                    crate::output::formats::counted(census.voters, "voter"),
+                    census.epoch,
+                    census.created
+                )?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns a run as one JSON object.
+pub(crate) fn json_of(run: &Run) -> serde_json::Value {
+    let lines: Vec<serde_json::Value> = run
+        .lines
+        .iter()
+        .map(|line| {
+            serde_json::json!({
+                "at_ms": line.at_ms,
+                "who": line.who.to_string(),
+                "kind": line.kind,
+                "level": line.level,
+                "address": line.address,
+                "what": line.what,
+            })
+        })
+        .collect();
+    let recoveries: Vec<serde_json::Value> = run
+        .recoveries
+        .iter()
+        .map(|it| {
+            serde_json::json!({
+                "address": it.address,
+                "hurt_ms": it.faulted_ms,
+                "whole_ms": it.healthy_ms,
+                "other_machine": it.other_machine,
+                "same_ip": it.same_ip,
+                "same_volume": it.same_volume,
+                "same_node": it.same_node,
+            })
+        })
+        .collect();
+    serde_json::json!({
+        "seed": run.seed,
+        "faults": flags(&run.faults),
+        "breach": run.violation,
+        "whole_ms": run.ready_ms,
+        "ended_ms": run.ended_ms,
+        "faults_over_ms": run.faults_over_ms,
+        "recoveries": recoveries,
+        "services": run.outages,
+        "stops": run.totals.stops,
+        "machines": run.totals.machines,
+        "voters": run.totals.voters,
+        "epoch": run.totals.epoch,
+        "timeline": lines,
+    })
+}
