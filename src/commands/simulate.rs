@@ -178,7 +178,6 @@ impl Args for SimulateOrInject {
             .subcommands(faults.get_subcommands().cloned())
             .subcommand_help_heading("Commands for a simulated cluster that `kitc apply` has created")
             .subcommand_negates_reqs(true)
-            .args_conflicts_with_subcommands(true)
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
@@ -189,6 +188,10 @@ impl Args for SimulateOrInject {
 impl clap::FromArgMatches for SimulateOrInject {
     fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
         Ok(match matches.subcommand() {
+            Some((name, _)) if let Some(option) = own_option(matches) => {
+                let why = format!("`kitc simulate {name}` acts on a running cluster, and takes no {option} of a simulation\n");
+                return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why));
+            }
             Some(_) => Self::Inject(Box::new(Sim::from_arg_matches(matches)?)),
             None => Self::Simulate(Box::new(Simulate::from_arg_matches(matches)?)),
         })
@@ -197,6 +200,14 @@ impl clap::FromArgMatches for SimulateOrInject {
     fn update_from_arg_matches(&mut self, matches: &clap::ArgMatches) -> Result<(), clap::Error> {
         Self::from_arg_matches(matches).map(|parsed| *self = parsed)
     }
+}
+
+/// Returns an argument of [`Simulate`] that is on the command line. clap's own check would count global options too.
+fn own_option(matches: &clap::ArgMatches) -> Option<String> {
+    let command = Simulate::augment_args(clap::Command::new("simulate"));
+    let is_set = |id: &clap::Id| matches.value_source(id.as_str()) == Some(clap::parser::ValueSource::CommandLine);
+    let option = command.get_arguments().find(|option| is_set(option.get_id()))?;
+    Some(option.get_long().map_or_else(|| "file".to_owned(), |long| format!("--{long}")))
 }
 
 impl SimulateOrInject {
