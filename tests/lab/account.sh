@@ -8,14 +8,6 @@ row() { printf '%-58s %6s s\n' "$1" "$2"; }
 py() { AWS_ACCESS_KEY_ID=root "$LAB_HOME/ec2" python -c "$@"; }
 ctl() { "$LAB_HOME/hypervisor" ctl "$@" >/dev/null; }
 kit() { as_operator "$kitc" "$@"; }
-until_ok() { # SECONDS COMMAND... : repeats a command until it succeeds
-  local end=$((SECONDS + $1))
-  shift
-  until "$@" >/dev/null 2>&1; do
-    [ $SECONDS -lt $end ] || return 1
-    sleep 0.5
-  done
-}
 fail() {
   echo "FAIL  $*"
   tail -n 20 "$dir"/*.log 2>/dev/null | sed 's/^/      /'

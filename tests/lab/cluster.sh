@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034  # the drills read the variables
 # Sourced by scripts that test a cluster of Kit on real machines. Creates examples/swarm-docker.kit, with three managers and a worker by default, and
 # has functions to observe it. Removes everything that it created. $KITC: the program to test; default: the debug build.
 
@@ -50,14 +50,7 @@ fail() {
   done
   exit 1
 }
-until_ok() { # SECONDS COMMAND... : poll
-  local end=$(($(date +%s) + $1))
-  shift
-  until "$@" >/dev/null 2>&1; do
-    [ "$(date +%s)" -lt "$end" ] || return 1
-    sleep 0.1
-  done
-}
+LAB_POLL_S=0.1
 
 machine() { echo "kit-$(cut -c1-13 <<<"$uid" | tr -d -)-managers.$1"; }
 worker() { docker ps -q --no-trunc --filter "label=kit.uid=$uid" --filter label=kit.address=workers.1 | grep .; }
@@ -103,7 +96,7 @@ prepare() { # writes the cluster's file to a temporary directory
   "$LAB_HOME/image" build
   use_engine
   file_of >"$dir/cluster.kit"
-  cd "$dir"
+  cd "$dir" || exit
   export KIT_PARAM_NAME=$name KIT_PARAM_SIZE=$nodes
 }
 apply_all() {
@@ -116,7 +109,7 @@ apply_all() {
   [ $rc = 0 ] || fail "kitc apply ended with $rc"
   row "kitc apply: from one machine to a quorum of ${#managers[@]}" "$(secs "$t0" "$(now_ms)")"
   uid=$(docker volume inspect -f '{{index .Labels "kit.uid"}}' "kit-anchor-$name")
-  until_ok 30 all_ready m1 || fail "not all nodes are Ready"
+  within 30 all_ready m1 || fail "not all nodes are Ready"
 }
 
 # Maximum time in which Kit may not know of a lost manager: missed heartbeats, an election, and the previous leader's lease. If Kit terminates a

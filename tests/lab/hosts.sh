@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034  # the drills read the variables
 # Sourced by scripts that test Kit on hosts over SSH. Host N is a container with systemd and sshd at 10.77.0.N, in which `admin` may use sudo.
 # Removes everything that it created. $KITC: the program to test; default: the debug build.
 
@@ -23,14 +23,7 @@ fail() {
   { tail -n 15 "$dir/log"; timeout 60 kitc status; timeout 60 kitc events --last 25; } 2>&1 | sed 's/^/      /'
   exit 1
 }
-until_ok() { # SECONDS COMMAND... : poll
-  local end=$(($(date +%s) + $1))
-  shift
-  until "$@" >/dev/null 2>&1; do
-    [ "$(date +%s)" -lt "$end" ] || return 1
-    sleep 1
-  done
-}
+LAB_POLL_S=1
 run() { "$@" >"$dir/log" 2>&1 </dev/null || fail "$* ended with $?"; }
 refuses() { # TEXT COMMAND... : the command must fail with this text
   local text=$1
@@ -52,7 +45,7 @@ prepare() {
   KIT_LAB_IMAGE=$LAB_IMAGE "$LAB_HOME/image" build
   use_engine
   machine_flags
-  cd "$dir"
+  cd "$dir" || exit
   mkdir -p bin bmc/cgi-bin
   # Each host gets a copy.
   strip -o bin/kitc "$built"
@@ -77,7 +70,7 @@ new_hosts() { # N... : installs hosts from nothing, with new host keys
       --volume /var/lib/docker "${MACHINE_FLAGS[@]}" "$LAB_IMAGE" >log 2>&1 || fail "cannot create host $n"
   done
   for n; do
-    until_ok 60 on "$n" test -e /run/boot-finished || fail "host $n did not boot"
+    within 60 on "$n" test -e /run/boot-finished || fail "host $n did not boot"
     on "$n" sh -ec '
       useradd -m -p "*" admin
       echo "admin ALL=(ALL) NOPASSWD: ALL" >/etc/sudoers.d/admin

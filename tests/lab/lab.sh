@@ -1,4 +1,4 @@
-# shellcheck shell=bash
+# shellcheck shell=bash disable=SC2034  # the drills read the variables
 # Sourced by the lab's scripts: paths, access to the Docker Engine, and the options of machine containers.
 LAB_HOME=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 LAB_DIR=${KIT_LAB_DIR:-/var/tmp/kit-lab}
@@ -51,6 +51,16 @@ daemon() {
   exec setsid "$@" </dev/null
 }
 
+# within SECONDS COMMAND... : repeats a command without its output until it succeeds, with pauses of $LAB_POLL_S seconds.
+within() {
+  local end=$((SECONDS + $1))
+  shift
+  until "$@" >/dev/null 2>&1; do
+    [ $SECONDS -lt $end ] || return 1
+    sleep "${LAB_POLL_S:-0.5}"
+  done
+}
+
 now_ms() { date +%s%3N; }
 secs() { awk -v a="$1" -v b="$2" 'BEGIN { printf "%.1f", (b - a) / 1000 }'; }
 
@@ -65,7 +75,7 @@ perfmon bpf checkpoint_restore"
   bound=$((0x$(awk '/^CapBnd/ { print $2 }' /proc/self/status)))
   MACHINE_FLAGS=(--label kit.lab=machine --cap-add ALL --security-opt seccomp=unconfined
     --security-opt apparmor=unconfined --security-opt systempaths=unconfined
-    --device-cgroup-rule 'a *:* rwm' --tmpfs /run:exec,mode=755 --cgroupns private --dns 127.0.0.1)
+    --device-cgroup-rule 'a *:* rwm' --tmpfs '/run:exec,mode=755' --cgroupns private --dns 127.0.0.1)
   for name in $names; do
     [ $((bound >> n & 1)) = 1 ] || MACHINE_FLAGS+=(--cap-drop "$name")
     n=$((n + 1))
@@ -83,7 +93,7 @@ use_proxy_for() { # PATTERN
 # Limits the lab's access key to the policies that `kitc aws iam` prints for the operator and the administrator. The key `root` has no limit.
 use_policies_of() { # FILE ARGUMENT... : needs $kitc and $dir
   local who
-  for who in operator administrator; do AWS_ACCESS_KEY_ID=root "$kitc" iam "$@" --of $who >"$dir/$who.json" || return; done
+  for who in operator administrator; do AWS_ACCESS_KEY_ID=root "${kitc:?}" aws iam "$@" --of $who >"${dir:?}/$who.json" || return; done
   "$LAB_HOME/hypervisor" ctl policies lab "$dir/operator.json" "$dir/administrator.json" >/dev/null
 }
 
