@@ -54,7 +54,7 @@ impl JoinHandler for Recorder {
         if sha256 == "large" {
             return std::env::current_exe().ok();
         }
-        (sha256 == "a0").then(|| concat!(env!("CARGO_MANIFEST_DIR"), "/src/join_protocol/tests.rs").into())
+        (sha256 == "a0").then(|| concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests.rs").into())
     }
 }
 
