@@ -44,16 +44,16 @@ impl<'a> Evaluator<'a> {
     }
 
     /// The value of a parameter in a test.
-    pub(crate) fn param_of_test(&mut self, def: DefRef, given: ExprId) -> Value {
+    pub(crate) fn param_of_test(&mut self, def: DefRef, test_value: ExprId) -> Value {
         let program = self.program;
         let DefKind::Param { ty, refinement, .. } = &program.def(def).kind else {
             return Value::new(Data::Error, Self::def_origin(def));
         };
-        let value = self.eval(def.module, given);
+        let value = self.eval(def.module, test_value);
         let site = ErrorSite {
             mismatch: codes::PARAM_TYPE,
             refinement: codes::PARAM_REFINED,
-            span: Some(program.expr_span(def.module, given)),
+            span: Some(program.expr_span(def.module, test_value)),
             ..ErrorSite::default()
         };
         let value = self.coerce(value, ty, &site);

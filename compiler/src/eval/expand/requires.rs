@@ -3,14 +3,13 @@
 use kit_lang::{Diagnostic, Span};
 
 use super::super::Evaluator;
-use crate::codes;
-use crate::diagnostics;
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES, RequireDecl};
 use crate::names::Name;
 use crate::report::DiagnosticExt as _;
 use crate::types::FieldTy;
 use crate::value::{Data, Origin, OriginKind, Value, show_value};
 use crate::walk::parts_of_expr;
+use crate::{codes, diagnostics};
 
 /// A value of the user that a condition uses.
 pub(crate) struct Mention {
@@ -148,10 +147,10 @@ impl<'a> Evaluator<'a> {
             if found.iter().any(|known| known.span == span) {
                 continue;
             }
-            let shown = show_value(self.program, &value);
+            let value_text = show_value(self.program, &value);
             let text = match path_name(self.program, module, at, names) {
-                Some(name) => format!("`{name}` is {shown}"),
-                None => format!("this is {shown}"),
+                Some(name) => format!("`{name}` is {value_text}"),
+                None => format!("this is {value_text}"),
             };
             let is_default = value.origin.kind == OriginKind::Default;
             found.push(Mention { span, text, is_default, module: value.origin.module });

@@ -1,0 +1,292 @@
+//! The size of a group, and the IDs of its members.
+
+use std::rc::Rc;
+
+use indexmap::IndexMap;
+use kit_lang::Diagnostic;
+
+use super::roles::is_for_members;
+use super::{Entry, GroupState, MemberSlot, Population};
+use crate::codes;
+use crate::eval::eval_stack::Task;
+use crate::eval::{Evaluator, MAX_ELEMENTS};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, MemberDecl, MemberId};
+use crate::names::{Name, own};
+use crate::value::{Data, Origin, Value};
+
+/// The maximum length of a member's ID or a resource's key, in bytes. With the cluster's name it is part of a host name of at most 63.
+pub(super) const MAX_ID_BYTES: usize = 40;
+
+/// True for a name of lower-case letters, digits, `-` and `_`. Host names have `-` instead of `_`.
+pub(super) fn is_label(text: &str, max_bytes: usize) -> bool {
+    text.len() <= max_bytes
+        && text.starts_with(|first: char| first.is_ascii_lowercase())
+        && !text.ends_with('-')
+        && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'_'))
+}
+
+/// The maximum `count` of a group: ten times the machines of the largest measured cluster.
+const MAX_COUNT: i64 = 100_000;
+
+/// Machines, counts and members of groups.
+impl<'a> Evaluator<'a> {
+    pub(crate) fn group_items(&self, def: DefRef) -> &'a [Item] {
+        match &self.program.def(def).kind {
+            DefKind::Group { items, .. } => items,
+            _ => &[],
+        }
+    }
+
+    /// The expression of a field that a group sets.
+    pub(crate) fn group_field_expr(&self, def: DefRef, wanted: Name) -> Option<ExprId> {
+        self.group_items(def).iter().find_map(|item| match item {
+            Item::Field { name, value, .. } if *name == wanted => Some(*value),
+            _ => None,
+        })
+    }
+
+    pub(super) fn count_field(&self, def: DefRef) -> Option<ExprId> {
+        self.group_field_expr(def, own::COUNT)
+    }
+
+    pub(super) fn state(&mut self, def: DefRef) -> &mut GroupState<'a> {
+        self.groups.entry(def).or_default()
+    }
+
+    fn eval_isolated(&mut self, module: u16, expr: ExprId) -> Value {
+        let outer = self.isolate(module);
+        let value = self.eval(module, expr);
+        self.restore(outer);
+        value
+    }
+
+    /// The machine configuration of a group. Members can change its fields.
+    pub(crate) fn group_machine(&mut self, def: DefRef) -> Value {
+        if let Some(machine) = &self.state(def).machine {
+            return machine.clone();
+        }
+        let origin = Self::def_origin(def);
+        if std::mem::replace(&mut self.state(def).machine_is_open, true) {
+            // The checker has reported most of these cycles.
+            if !self.report.has_errors() {
+                self.cycle(Task::Machine(def));
+            }
+            return Value::new(Data::Error, origin);
+        }
+        self.begin(Task::Machine(def));
+        let machine = match self.group_field_expr(def, own::MACHINE) {
+            Some(expr) => self.eval_isolated(def.module, expr),
+            None => Value::new(Data::Error, origin),
+        };
+        self.end();
+        self.state(def).machine = Some(machine.clone());
+        machine
+    }
+
+    /// The number of machines of a group. For a range it is the maximum, so that rules hold for the largest cluster.
+    pub(crate) fn group_count(&mut self, def: DefRef) -> Value {
+        let origin = Self::def_origin(def);
+        if let Some(count) = &self.state(def).count {
+            return count.clone();
+        }
+        let Some(expr) = self.count_field(def) else {
+            return match self.population(def) {
+                Ok(population) => {
+                    Value::new(Data::Int(i64::try_from(population.entries.len()).unwrap_or(i64::MAX)), origin)
+                }
+                Err(other) => Value::new(other.data, origin),
+            };
+        };
+        if self.state(def).population_is_open {
+            return self.group_cycle(def);
+        }
+        self.state(def).population_is_open = true;
+        self.begin(Task::Group(def));
+        let mut count = self.eval_isolated(def.module, expr);
+        self.end();
+        self.state(def).population_is_open = false;
+        match count.data {
+            Data::Runtime(_) => {
+                let message = || "a count cannot depend on a value that is known only at run time".to_owned();
+                let help = Some("use a parameter, a constant or a data source");
+                count = self.fail(codes::NEEDED_EARLIER, def.module, expr, message, help);
+            }
+            Data::Int(number) if !(0..=MAX_COUNT).contains(&number) => {
+                let span = self.program.expr_span(def.module, expr);
+                let code = if number < 0 { codes::NEGATIVE_COUNT } else { codes::TOO_MUCH };
+                let mut error = Diagnostic::error(code, span, format!("count is {number}: expected 0 to {MAX_COUNT}"));
+                for mention in self.mentions(def.module, expr, &[]).into_iter().filter(|mention| mention.span != span) {
+                    error = error.with_label(mention.span, mention.text);
+                }
+                self.report.push(|_| error);
+                count = Value::new(Data::Error, count.origin);
+            }
+            Data::Range(min, max) if 0 <= min && min <= max && max <= MAX_COUNT => {
+                self.state(def).min_count = Some(min);
+                count.data = Data::Int(max);
+            }
+            Data::Range(min, max) => {
+                let code = if min < 0 || min > max { codes::NEGATIVE_COUNT } else { codes::TOO_MUCH };
+                let message = || match min > max {
+                    true => format!("count is {min}..={max}, which is empty: write the minimum first"),
+                    false => format!("count is {min}..={max}: expected a range within 0..={MAX_COUNT}"),
+                };
+                count = self.fail(code, def.module, expr, message, None);
+            }
+            _ => {}
+        }
+        self.state(def).count = Some(count.clone());
+        count
+    }
+
+    /// True if the `count` of a group is a range. Without an `if`, that is known before its bounds are.
+    pub(super) fn has_range(&mut self, def: DefRef) -> Value {
+        let Some(expr) = self.count_field(def) else { return Value::new(Data::Bool(false), Self::def_origin(def)) };
+        let data = match self.group_count(def).data {
+            Data::Int(_) => Data::Bool(self.state(def).min_count.is_some()),
+            Data::Unknown(_) if !matches!(self.program.expr(def.module, expr), Expr::If { .. }) => {
+                Data::Bool(self.program.is_range(def.module, expr))
+            }
+            unresolved => unresolved,
+        };
+        Value::new(data, Origin::expr(def.module, expr))
+    }
+
+    fn group_cycle(&mut self, def: DefRef) -> Value {
+        self.cycle(Task::Group(def));
+        Value::new(Data::Error, Self::def_origin(def))
+    }
+
+    /// The members of a group, or the value that they depend on if it is unknown or an error.
+    pub(crate) fn population(&mut self, def: DefRef) -> Result<Rc<Population<'a>>, Value> {
+        if let Some(population) = &self.state(def).population {
+            return population.clone();
+        }
+        if self.state(def).population_is_open {
+            return Err(self.group_cycle(def));
+        }
+        self.state(def).population_is_open = true;
+        self.begin(Task::Group(def));
+        let mut population = Population::default();
+        let outer = self.isolate(def.module);
+        let flow = self.populate(def, self.group_items(def), &mut population);
+        self.restore(outer);
+        self.end();
+        self.duplicate_hosts(def, &population);
+        let result = flow.map(|()| Rc::new(population));
+        let members = result.as_ref().map_or(0, |population| population.entries.len());
+        let state = self.state(def);
+        state.population_is_open = false;
+        state.members = vec![MemberSlot::New; members];
+        state.population = Some(result.clone());
+        result
+    }
+
+    fn populate(&mut self, def: DefRef, items: &'a [Item], population: &mut Population<'a>) -> Result<(), Value> {
+        let module = def.module;
+        for item in items {
+            match item {
+                Item::Member(decl) => self.add_member(def, decl, population)?,
+                // Rules are checked when the members are known.
+                Item::For(_) | Item::If(_) if !is_for_members(item) => {}
+                Item::For(repeated) => {
+                    self.members_known(module, repeated.iterated)?;
+                    let flow =
+                        self.repeat(module, repeated, |evaluator| evaluator.populate(def, &repeated.items, population));
+                    if let (Err(unknown), Some(condition)) = (&flow, repeated.condition)
+                        && unknown.origin == Origin::expr(module, condition)
+                    {
+                        self.known_early(unknown, module, condition, "the members of a group");
+                    }
+                    flow?;
+                }
+                Item::If(conditional) => {
+                    self.members_known(module, conditional.condition)?;
+                    if self.holds(module, conditional.condition)? {
+                        self.populate(def, &conditional.items, population)?;
+                    }
+                }
+                Item::Entry { .. } | Item::Element(_) | Item::Error => {
+                    return Err(Value::new(Data::Error, Self::def_origin(def)));
+                }
+                Item::Field { .. } | Item::Require(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn add_member(&mut self, def: DefRef, decl: &'a MemberDecl, population: &mut Population<'a>) -> Result<(), Value> {
+        let module = def.module;
+        let span = self.program.span(module, decl.span);
+        let id = match &decl.id {
+            MemberId::Name(name) => self.program.names.shared(*name),
+            MemberId::Computed(expr) => {
+                let value = self.eval(module, *expr);
+                match self.known_early(&value, module, *expr, "the ID of a member").map(|known| known.data) {
+                    Some(Data::Str(text)) => text,
+                    _ => return Err(value),
+                }
+            }
+        };
+        // An upper-case letter without quotes is a syntax error.
+        let is_syntax_error = span.end as usize == span.start as usize + id.len() && id.starts_with(char::is_uppercase);
+        let is_valid = is_syntax_error || self.check_label(&id, MAX_ID_BYTES, span, "ID of a member");
+        if population.entries.len() >= MAX_ELEMENTS {
+            self.report.error(codes::TOO_MUCH, span, || format!("more than {MAX_ELEMENTS} members"));
+            return Err(Value::new(Data::Error, Self::def_origin(def)));
+        }
+        let index = u32::try_from(population.entries.len()).unwrap_or(u32::MAX);
+        match population.by_id.entry(id.clone()) {
+            indexmap::map::Entry::Occupied(first) => {
+                let first = population.entries[*first.get() as usize].decl.span;
+                let first = self.program.span(module, first);
+                let error = Diagnostic::error(codes::MEMBER_TWICE, span, format!("duplicate member ID `{id}`"));
+                let error = match first == span {
+                    true => error.with_help("use a variable of the `for` in the ID: `member \"m${n}\"`"),
+                    false => error.with_label(first, "first member"),
+                };
+                if is_valid {
+                    self.report.push(|_| error);
+                }
+                self.state(def).has_duplicate = true;
+            }
+            indexmap::map::Entry::Vacant(free) => drop(free.insert(index)),
+        }
+        let env = (self.stack.len() > self.base).then(|| Box::from(&self.stack[self.base..]));
+        population.entries.push(Entry { id, decl, env });
+        Ok(())
+    }
+
+    /// Reports members that depend on a data source. Values in a collection are checked where they are used.
+    fn members_known(&mut self, module: u16, expr: ExprId) -> Result<(), Value> {
+        let value = self.eval(module, expr);
+        let is_collection = matches!(value.data, Data::List(_) | Data::Map(_) | Data::Record(_));
+        if is_collection || self.known_early(&value, module, expr, "the members of a group").is_some() {
+            Ok(())
+        } else {
+            Err(value)
+        }
+    }
+
+    /// Reports IDs such as `a_1` and `a-1`, which have the same host name.
+    fn duplicate_hosts(&mut self, def: DefRef, population: &Population<'a>) {
+        if !population.entries.iter().any(|entry| entry.id.contains('_')) {
+            return;
+        }
+        let mut hosts: IndexMap<String, usize> = IndexMap::new();
+        for (index, entry) in population.entries.iter().enumerate() {
+            let first = *hosts.entry(entry.id.replace('_', "-")).or_insert(index);
+            let first = &population.entries[first];
+            if first.id == entry.id {
+                continue;
+            }
+            let span = |entry: &Entry<'_>| self.program.span(def.module, entry.decl.span);
+            let (span, first_span) = (span(entry), span(first));
+            self.report.push(|_| {
+                let host = entry.id.replace('_', "-");
+                let message = format!("`{}` and `{}` have the same host name `{host}`", first.id, entry.id);
+                Diagnostic::error(codes::MEMBER_TWICE, span, message).with_label(first_span, "first member")
+            });
+        }
+    }
+}

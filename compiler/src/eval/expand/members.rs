@@ -1,0 +1,389 @@
+//! The fields of a member: its own ones over those of the group's machine.
+
+use std::rc::Rc;
+
+use kit_lang::Span;
+
+use super::{Entry, MemberSlot, MemberValue};
+use crate::codes;
+use crate::eval::eval_stack::Task;
+use crate::eval::{Evaluator, Slot};
+use crate::hir::{DefRef, ExprId, Item};
+use crate::names::{Name, own};
+use crate::value::{Data, Origin, Resource, ResourceConfig, ResourceKind, Value};
+
+/// Fields of members and groups, and addresses of resources.
+impl<'a> Evaluator<'a> {
+    /// The machine configuration of a group, without the fields of members. None if its type is unknown.
+    pub(crate) fn machine_config(&mut self, def: DefRef) -> Option<Rc<ResourceConfig>> {
+        let machine = self.group_machine(def);
+        if let Data::Config(config) = &machine.data {
+            return Some(Rc::clone(config));
+        }
+        // The type can be known although the configuration is not.
+        let kind = self.checked.group(self.program.written_def(def)).and_then(|info| info.machine)?;
+        let open = if matches!(machine.data, Data::Unknown(_)) { machine.data } else { Data::Error };
+        let fields = vec![Value::new(open, machine.origin); self.program.schema(kind).fields.len()];
+        Some(Rc::new(ResourceConfig { def: kind, fields }))
+    }
+
+    /// The fields of a member.
+    pub(crate) fn member_value(&mut self, def: DefRef, index: u32) -> Option<Rc<MemberValue>> {
+        if let Some(MemberSlot::Done(value)) = self.groups.get(&def).and_then(|state| state.members.get(index as usize))
+        {
+            return Some(value.clone());
+        }
+        let population = self.population(def).ok()?;
+        // The machine can use the IPs of members, so it comes before the slot is open.
+        let machine = self.group_machine(def);
+        match self.state(def).members.get(index as usize)? {
+            MemberSlot::Done(value) => return Some(value.clone()),
+            MemberSlot::Open => {
+                self.cycle(Task::Member(def, index));
+                return None;
+            }
+            MemberSlot::New => {}
+        }
+        self.state(def).members[index as usize] = MemberSlot::Open;
+        self.begin(Task::Member(def, index));
+        let entry = &population.entries[index as usize];
+        let outer_context = self.isolate(def.module);
+        if let Some(env) = &entry.env {
+            self.stack.extend_from_slice(env);
+        }
+        let value = Rc::new(self.member_fields(def, &machine, (index, entry)));
+        self.restore(outer_context);
+        self.end();
+        self.state(def).members[index as usize] = MemberSlot::Done(value.clone());
+        Some(value)
+    }
+
+    /// The IP that is set in a member. It is evaluated separately, because the machine can use it.
+    fn declared_ip(&mut self, def: DefRef, index: u32) -> Option<Value> {
+        if let Some(ip) = self.state(def).ips.get(&index) {
+            return Some(ip.clone());
+        }
+        let population = self.population(def).ok()?;
+        let entry = population.entries.get(index as usize)?;
+        let written = entry.decl.items.iter().find_map(|item| match item {
+            Item::Field { name: own::IP, value, .. } => Some(*value),
+            _ => None,
+        })?;
+        let what = Task::Ip(def, index);
+        if self.is_open(what) {
+            self.cycle(what);
+            let error = Value::new(Data::Error, Self::def_origin(def));
+            self.state(def).ips.insert(index, error.clone());
+            return Some(error);
+        }
+        self.begin(what);
+        let outer_context = self.isolate(def.module);
+        if let Some(env) = &entry.env {
+            self.stack.extend_from_slice(env);
+        }
+        let ip = self.eval(def.module, written);
+        self.restore(outer_context);
+        self.end();
+        // A cycle may have set an error.
+        Some(self.state(def).ips.entry(index).or_insert(ip).clone())
+    }
+
+    /// The place of the ID of a member.
+    pub(crate) fn member_span(&self, def: DefRef, index: u32) -> Option<Span> {
+        let population = self.groups.get(&def)?.population.as_ref()?.as_ref().ok()?;
+        Some(self.program.span(def.module, population.entries.get(index as usize)?.decl.span))
+    }
+
+    /// True if all fields of a member are evaluated.
+    fn is_done(&self, def: DefRef, index: u32) -> bool {
+        let members = self.groups.get(&def).map(|state| &state.members);
+        matches!(members.and_then(|members| members.get(index as usize)), Some(MemberSlot::Done(_)))
+    }
+
+    fn member_fields(&mut self, def: DefRef, machine: &Value, (index, entry): (u32, &Entry<'a>)) -> MemberValue {
+        let program = self.program;
+        let origin = Self::def_origin(def);
+        let described = match &machine.data {
+            Data::Config(config) => Some(config.def),
+            _ => self.checked.group(self.program.written_def(def)).and_then(|info| info.machine),
+        };
+        let Some(kind) = described else {
+            let error = Value::new(Data::Error, origin);
+            // The IP is needed to find duplicates.
+            let ip = entry.decl.items.iter().find_map(|item| match item {
+                Item::Field { name: own::IP, value, .. } => Some(*value),
+                _ => None,
+            });
+            let ip = ip.map_or_else(|| error.clone(), |ip| self.eval(def.module, ip));
+            return MemberValue { ip, volume: error, overrides: Vec::new() };
+        };
+        let schema = program.schema(kind);
+        let mut field_values = std::mem::take(&mut self.scratch);
+        // Each member resets the buffer, so it is initialized once for a group.
+        if field_values.len() != schema.fields.len() {
+            field_values.clear();
+            field_values.resize(schema.fields.len(), Value::new(Data::Missing, origin));
+        }
+        let error = self.member_overrides(def, kind, (index, entry), &mut field_values).err();
+        let mut member = MemberValue {
+            ip: Value::new(Data::None, origin),
+            volume: Value::new(Data::None, origin),
+            overrides: Vec::new(),
+        };
+        for (position, (field, own)) in schema.fields.iter().zip(&mut field_values).enumerate() {
+            let is_given = !matches!(own.data, Data::Missing);
+            let pinned = match field.name {
+                own::IP => &mut member.ip,
+                own::VOLUME => &mut member.volume,
+                _ => {
+                    // `none` instead of `none` is not an override.
+                    let is_same = matches!(own.data, Data::None)
+                        && matches!(&machine.data, Data::Config(config)
+                            if matches!(config.fields[position].data, Data::None));
+                    if is_same {
+                        own.data = Data::Missing;
+                    } else if is_given {
+                        member.overrides.push((position, std::mem::replace(own, Value::new(Data::Missing, origin))));
+                    }
+                    continue;
+                }
+            };
+            *pinned = match (&error, &machine.data) {
+                _ if is_given => std::mem::replace(own, Value::new(Data::Missing, origin)),
+                (Some(error), _) => error.clone(),
+                (None, Data::Config(config)) => config.fields[position].clone(),
+                (None, Data::Unknown(unknown)) => Value::new(Data::Unknown(*unknown), machine.origin),
+                (None, _) => Value::new(Data::Error, machine.origin),
+            };
+        }
+        self.scratch = field_values;
+        member
+    }
+
+    /// Evaluates the fields that a member sets. Those that are the same in each iteration of a `for` are evaluated once.
+    fn member_overrides(
+        &mut self,
+        def: DefRef,
+        kind: DefRef,
+        (index, entry): (u32, &Entry<'a>),
+        overrides: &mut [Value],
+    ) -> Result<(), Value> {
+        let module = def.module;
+        let items = &entry.decl.items;
+        if items.iter().any(|item| !matches!(item, Item::Field { .. })) {
+            return self.set_fields(module, kind, items, overrides);
+        }
+        let known_ip = self.state(def).ips.get(&index).cloned();
+        let schema = self.program.schema(kind);
+        let outer = entry.env.is_some().then(|| self.begin_member());
+        let mut unknown = false;
+        for item in items {
+            let Item::Field { name, value: expr, .. } = item else { continue };
+            let Some(position) = schema.position(*name) else {
+                unknown = true;
+                continue;
+            };
+            let field = &schema.fields[position];
+            if field.is_runtime {
+                continue;
+            }
+            overrides[position] = match &known_ip {
+                Some(ip) if *name == own::IP => self.field_value(ip.clone(), field),
+                _ => self.cached_field(module, *expr, field),
+            };
+            if *name == own::IP
+                && let Some(error) = self.state(def).ips.get(&index).filter(|ip| matches!(ip.data, Data::Error))
+            {
+                // A cycle.
+                overrides[position] = error.clone();
+            }
+        }
+        if let Some(outer) = outer {
+            self.end_member(outer);
+        }
+        if unknown {
+            // An unknown field is probably a missing one with a wrong name.
+            for field in overrides.iter_mut().filter(|field| matches!(field.data, Data::Missing)) {
+                field.data = Data::Error;
+            }
+        }
+        Ok(())
+    }
+
+    /// A field of a group, a member, or its machine or volume.
+    pub(crate) fn group_resource_field(&mut self, resource: Resource, name: Name, origin: Origin) -> Value {
+        let program = self.program;
+        let text = program.names.text(name);
+        let def = resource.def;
+        match (resource.kind, text) {
+            (ResourceKind::Group | ResourceKind::Members, "count") => self.group_count(def),
+            (ResourceKind::Group, "members") => {
+                Value::new(Data::Resource(Resource { kind: ResourceKind::Members, ..resource }), origin)
+            }
+            (ResourceKind::Group, "name") => Value::new(Data::Str(program.names.shared(program.def(def).name)), origin),
+            (ResourceKind::Group, _) => match self.population(def) {
+                Ok(population) => match population.by_id.get(text) {
+                    Some(index) => {
+                        Value::new(Data::Resource(Resource { kind: ResourceKind::Member, def, index: *index }), origin)
+                    }
+                    None => Value::new(Data::Error, origin),
+                },
+                Err(other) => Value::new(other.data, origin),
+            },
+            (ResourceKind::Member, "id") => match self.population(def) {
+                Ok(population) => match population.entries.get(resource.index as usize) {
+                    Some(entry) => Value::new(Data::Str(entry.id.clone()), origin),
+                    None => Value::new(Data::Error, origin),
+                },
+                Err(other) => Value::new(other.data, origin),
+            },
+            (ResourceKind::Member, "machine") => {
+                Value::new(Data::Resource(Resource { kind: ResourceKind::Machine, ..resource }), origin)
+            }
+            (ResourceKind::Member, "ip")
+                if !self.is_done(def, resource.index)
+                    && let Some(ip) = self.declared_ip(def, resource.index) =>
+            {
+                ip
+            }
+            (ResourceKind::Member, "ip") => match self.member_value(def, resource.index) {
+                Some(member) if self.is_unset_on_member(def, resource.index, name, &member.ip) => {
+                    self.missing_identity(name, origin)
+                }
+                Some(member) => member.ip.clone(),
+                None => Value::new(Data::Error, origin),
+            },
+            (ResourceKind::Member, "volume") => match self.member_value(def, resource.index) {
+                Some(member) if self.is_unset_on_member(def, resource.index, name, &member.volume) => {
+                    self.missing_identity(name, origin)
+                }
+                Some(member) => match &member.volume.data {
+                    Data::Config(_) => {
+                        Value::new(Data::Resource(Resource { kind: ResourceKind::Volume, ..resource }), origin)
+                    }
+                    other => Value::new(other.clone(), origin),
+                },
+                None => Value::new(Data::Error, origin),
+            },
+            (ResourceKind::Machine, _) => {
+                let Some(config) = self.machine_config(def) else { return Value::new(Data::Error, origin) };
+                let schema = program.schema(config.def);
+                let Some(position) = schema.position(name) else { return Value::new(Data::Error, origin) };
+                if schema.fields[position].is_runtime {
+                    return self.runtime_field(resource, name, origin);
+                }
+                let Some(member) = self.member_value(def, resource.index) else {
+                    return Value::new(Data::Error, origin);
+                };
+                match text {
+                    "ip" => member.ip.clone(),
+                    "volume" => member.volume.clone(),
+                    _ => match member.overrides.iter().find(|(at, _)| *at == position) {
+                        Some((_, value)) => value.clone(),
+                        None => config.fields[position].clone(),
+                    },
+                }
+            }
+            (ResourceKind::Volume, _) => {
+                let Some(member) = self.member_value(def, resource.index) else {
+                    return Value::new(Data::Error, origin);
+                };
+                let Data::Config(volume) = &member.volume.data else { return Value::new(Data::Error, origin) };
+                let schema = program.schema(volume.def);
+                match schema.position(name) {
+                    Some(position) if schema.fields[position].is_runtime => self.runtime_field(resource, name, origin),
+                    Some(position) => volume.fields[position].clone(),
+                    None => Value::new(Data::Error, origin),
+                }
+            }
+            _ => Value::new(Data::Error, origin),
+        }
+    }
+
+    /// True if a member lacks an IP or volume that it sets according to its type: the value is `none`.
+    fn is_unset_on_member(&mut self, def: DefRef, index: u32, field: Name, value: &Value) -> bool {
+        if self.is_presence_test || !matches!(value.data, Data::None) {
+            return false;
+        }
+        let population = self.population(def).ok();
+        let id =
+            population.as_ref().and_then(|population| population.entries.get(index as usize)).map(|entry| &entry.id);
+        let id = id.and_then(|id| self.program.names.find(id));
+        self.checked.group(self.program.written_def(def)).is_some_and(|info| info.owns(id, field))
+    }
+
+    fn missing_identity(&mut self, field: Name, origin: Origin) -> Value {
+        let (span, field) = (self.origin_span(origin), self.program.names.text(field));
+        self.report.error(codes::MAY_BE_NONE, span, || format!("the `{field}` of this member is `none`"));
+        Value::new(Data::Error, origin)
+    }
+
+    /// `managers.members["m1"]`
+    pub(crate) fn member_by_id(&mut self, module: u16, at: ExprId, def: DefRef, id: &str, origin: Origin) -> Value {
+        match self.population(def) {
+            Ok(population) => match population.by_id.get(id) {
+                Some(index) => {
+                    Value::new(Data::Resource(Resource { kind: ResourceKind::Member, def, index: *index }), origin)
+                }
+                None => {
+                    let keys = population.by_id.keys().map(|key| &**key);
+                    let message = format!("the group `{}` has no member", self.program.path_of(def));
+                    self.unknown_key(module, at, id, keys, &message)
+                }
+            },
+            Err(other) => Value::new(other.data, origin),
+        }
+    }
+
+    /// The IDs and members of a group, for a `for`.
+    pub(crate) fn member_resources(
+        &mut self,
+        resource: Resource,
+        origin: Origin,
+    ) -> Result<Vec<(Value, Value)>, Value> {
+        if resource.kind != ResourceKind::Members {
+            return Err(Value::new(Data::Error, origin));
+        }
+        if self.count_field(resource.def).is_some() {
+            let (span, group) = (self.origin_span(origin), self.program.path_of(resource.def));
+            self.report.error(codes::POPULATION, span, || {
+                format!("the group `{group}` has a count, so its machines cannot be iterated")
+            });
+            return Err(Value::new(Data::Error, origin));
+        }
+        let population = self.population(resource.def)?;
+        let all = population.entries.iter().enumerate().map(|(index, entry)| {
+            let index = u32::try_from(index).unwrap_or(u32::MAX);
+            let member = Data::Resource(Resource { kind: ResourceKind::Member, def: resource.def, index });
+            (Value::new(Data::Str(entry.id.clone()), origin), Value::new(member, origin))
+        });
+        Ok(all.collect())
+    }
+
+    /// The address of a resource in the graph and in commands.
+    pub(crate) fn address(&self, resource: Resource) -> String {
+        let name = self.program.path_of(resource.def);
+        let member = || {
+            let population = self.groups.get(&resource.def).and_then(|state| state.population.as_ref());
+            let id = population
+                .and_then(|known| known.as_ref().ok())
+                .and_then(|known| known.entries.get(resource.index as usize));
+            id.map_or_else(String::new, |entry| format!("{name}.{}", entry.id))
+        };
+        match resource.kind {
+            ResourceKind::Resource | ResourceKind::Group | ResourceKind::Members => name,
+            ResourceKind::Entry => {
+                let described = match &self.slots[resource.def.module as usize][resource.def.index as usize] {
+                    Slot::Done(Value { data: Data::Map(entries), .. }) => {
+                        entries.get_index(resource.index as usize).map(|(key, _)| key.clone())
+                    }
+                    _ => None,
+                };
+                format!("{name}[\"{}\"]", described.unwrap_or_else(|| "".into()))
+            }
+            ResourceKind::Member => member(),
+            ResourceKind::Machine => format!("{}.machine", member()),
+            ResourceKind::Volume => format!("{}.volume", member()),
+        }
+    }
+}

@@ -1,0 +1,518 @@
+//! Checks of a whole group, and the variables and rules of its role.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use kit_lang::{Diagnostic, Span};
+
+use crate::codes;
+use crate::disclosure::sent_fields;
+use crate::eval::loop_cache::Invariants;
+use crate::eval::{ErrorSite, Evaluator, LeaderGroup};
+use crate::hir::{DefKind, DefRef, Expr, ExprId, Item, Program, ROLE_VARIABLES};
+use crate::names::{Name, own};
+use crate::types::Ty;
+use crate::value::{Data, Origin, ResourceConfig, Unknown, Value};
+use crate::walk::parts_of_expr;
+
+/// The slots of some [`ROLE_VARIABLES`].
+const MEMBERS: u32 = 1;
+const MACHINES: u32 = 3;
+const LEADER: u32 = 4;
+const READS_SECRETS: u32 = 5;
+const SETS_ROLE: u32 = 6;
+const HAS_DATA_VOLUME: u32 = 7;
+
+/// Rules of groups: a machine, members or a count, and the rules of the role.
+impl<'a> Evaluator<'a> {
+    pub(super) fn group(&mut self, def: DefRef, provider: Option<&Value>) {
+        if !std::mem::replace(&mut self.state(def).is_checked, true) {
+            let outer = self.isolate(def.module);
+            self.check_group(def, provider);
+            self.restore(outer);
+        }
+    }
+
+    fn check_group(&mut self, def: DefRef, provider: Option<&Value>) {
+        let program = self.program;
+        let span = program.def_span(def);
+        let machine = self.group_machine(def);
+        let has_errors = matches!(program.def(def).kind, DefKind::Group { role: None, .. })
+            || self.checked.group(program.written_def(def)).is_some_and(|info| info.has_errors);
+        if self.group_field_expr(def, own::MACHINE).is_none() && !has_errors {
+            self.report
+                .error(codes::MISSING_FIELD, span, || format!("missing field `machine` of `{}`", program.path_of(def)));
+        }
+        if let Data::Config(config) = &machine.data {
+            self.same_provider(config.def, machine.origin, provider);
+        }
+        let population = self.population(def);
+        let has_members = self.group_items(def).iter().any(is_for_members);
+        match (self.count_field(def), has_members) {
+            (Some(count), true) => {
+                let count = program.expr_span(def.module, count);
+                self.report.push(|_| {
+                    Diagnostic::error(codes::POPULATION, count, "a group has either members or a count, not both")
+                        .with_label(span, "this group has members")
+                });
+            }
+            (Some(_), false) => self.counted_machines(def, &machine),
+            (None, false) => {
+                if !has_errors {
+                    let message = || format!("the group `{}` has neither members nor a count", program.path_of(def));
+                    self.report.error(codes::POPULATION, span, message);
+                }
+                return;
+            }
+            (None, true) => {
+                if let Ok(population) = &population {
+                    self.members(def, population.entries.len());
+                }
+            }
+        }
+        for item in self.group_items(def).iter().filter(|item| item.has(Item::is_require)) {
+            self.requires(def.module, std::slice::from_ref(item), &[], None);
+        }
+        if let DefKind::Group { role: Some(role), .. } = &program.def(def).kind {
+            self.role(def, *role);
+        }
+    }
+
+    /// Checks the machine of a group with a count. Its machines have no names, and so no IP and no volume.
+    fn counted_machines(&mut self, def: DefRef, machine: &Value) {
+        self.group_count(def);
+        let Data::Config(config) = &machine.data else { return };
+        // Many groups can share a valid configuration.
+        if self.counted.as_ref().is_some_and(|valid| Rc::ptr_eq(valid, config)) {
+            return;
+        }
+        let before = self.report.count();
+        self.complete(&config.fields, config.def, machine.origin, self.machine_span(def));
+        let program = self.program;
+        for (field, value) in program.schema(config.def).fields.iter().zip(&config.fields) {
+            // A host has a volume by default. Its rule about the IP reports the count.
+            let is_pinned = matches!(field.name, own::IP | own::VOLUME) && field.default.is_none();
+            if !is_pinned || matches!(value.data, Data::None) || value.is_unresolved() {
+                continue;
+            }
+            let (span, declared) = (self.origin_span(value.origin), program.def_span(def));
+            let field = program.names.text(field.name);
+            self.report.push(|_| {
+                Diagnostic::error(
+                    codes::PINNED_COUNT,
+                    span,
+                    format!("machines of a group with a count cannot have `{field}`"),
+                )
+                .with_label(declared, "this group has a count")
+                .with_help("give the group members instead")
+            });
+        }
+        if self.report.count() == before {
+            self.counted = Some(config.clone());
+        }
+    }
+
+    fn machine_span(&self, def: DefRef) -> Option<Span> {
+        self.group_field_expr(def, own::MACHINE).map(|expr| self.program.expr_span(def.module, expr))
+    }
+
+    /// Checks the machine of each member.
+    pub(super) fn members(&mut self, def: DefRef, count: usize) {
+        let Some(config) = self.machine_config(def) else { return };
+        let (kind, base) = (config.def, &config.fields);
+        let machine = self.group_machine(def);
+        let program = self.program;
+        let schema = program.schema(kind);
+        let (ip_at, volume_at) = (schema.position(own::IP), schema.position(own::VOLUME));
+        let (requires, names) = self.requires_of(kind);
+        let fields_of_requires = self.fields_of_requires(kind);
+        // Rules that use no field of a member are checked once.
+        let mut is_checked = vec![false; requires.len()];
+        let bit = |position: usize| if position < 64 { 1u64 << position } else { u64::MAX };
+        let pinned = ip_at.map_or(0, bit) | volume_at.map_or(0, bit);
+        let power = program.names.find("power").and_then(|name| Some((name, schema.position(name)?)));
+        if let Some((name, position)) = power {
+            self.check_script_variables(name, &base[position]);
+        }
+        let login_fields = sent_fields(&program.path_of(kind)).iter().filter_map(|name| program.names.find(name));
+        let login_fields: Vec<_> = login_fields.filter_map(|name| Some((name, schema.position(name)?))).collect();
+        // The stack has the fields of the group; those of each member replace them in turn.
+        let bottom = self.stack.len();
+        self.stack.extend_from_slice(base);
+        let invariants = Invariants::before(u32::try_from(base.len()).unwrap_or(u32::MAX)).without(pinned);
+        let outer_loop = self.begin_loop(bottom, invariants);
+        let mut changed_before = pinned;
+        let named = self.checked.group(program.written_def(def)).and_then(|info| info.machine_named.as_ref());
+        let is_quiet = self.is_quiet || base.iter().any(Value::has_runtime_value);
+        let outer_quiet = std::mem::replace(&mut self.is_quiet, is_quiet);
+        for index in 0..count {
+            let index = u32::try_from(index).unwrap_or(u32::MAX);
+            let Some(member) = self.member_value(def, index) else { continue };
+            self.check_identity_is_known(def, index, own::IP, &member.ip);
+            self.check_identity_is_known(def, index, own::VOLUME, &member.volume);
+            for (name, position) in &login_fields {
+                let own = member.overrides.iter().find(|(at, _)| at == position).map(|(_, value)| value);
+                self.check_identity_is_known(def, index, *name, own.unwrap_or(&base[*position]));
+            }
+            let outer = std::mem::replace(&mut self.base, bottom);
+            let mut changed = pinned;
+            self.is_quiet = is_quiet || member.overrides.iter().any(|(_, value)| value.has_runtime_value());
+            for (position, value) in &member.overrides {
+                self.stack[self.base + position] = value.clone();
+                changed |= bit(*position);
+                if let Some((name, _)) = power.filter(|(_, at)| at == position) {
+                    self.check_script_variables(name, value);
+                }
+            }
+            // Members that set the same fields share a cache.
+            if std::mem::replace(&mut changed_before, changed) != changed {
+                self.begin_loop(bottom, invariants.without(changed));
+            }
+            for (position, value) in [(ip_at, &member.ip), (volume_at, &member.volume)] {
+                if let Some(position) = position {
+                    self.stack[self.base + position] = value.clone();
+                }
+            }
+            let fields = schema.fields.iter().zip(&self.stack[self.base..]);
+            if fields.into_iter().any(|(field, value)| !field.is_runtime && matches!(value.data, Data::Missing)) {
+                let fields = self.stack[self.base..].to_vec();
+                self.missing_fields(&fields, kind, machine.origin, self.machine_span(def));
+            }
+            if let Some(named) = named {
+                self.check_named_machine(def, index, kind, named);
+            }
+            for (at, item) in requires.iter().enumerate() {
+                let is_shared = fields_of_requires.get(at).is_some_and(|fields| fields & changed == 0);
+                if !is_shared || !std::mem::replace(&mut is_checked[at], true) {
+                    self.requires(kind.module, std::slice::from_ref(item), &names, Some(machine.origin));
+                }
+            }
+            for (position, _) in &member.overrides {
+                self.stack[bottom + position] = base[*position].clone();
+            }
+            self.base = outer;
+        }
+        self.is_quiet = outer_quiet;
+        self.end_loop(outer_loop);
+        self.stack.truncate(bottom);
+    }
+
+    /// Checks the conditions of a named machine type with the fields of a member.
+    fn check_named_machine(&mut self, def: DefRef, index: u32, kind: DefRef, mut named: &'a Ty) {
+        let Some(span) = self.member_span(def, index) else { return };
+        let fields = self.stack[self.base..].to_vec();
+        let machine = Data::Config(Rc::new(ResourceConfig { def: kind, fields }));
+        let mut machine = Value::new(machine, self.span_origin(span));
+        let site = ErrorSite { span: Some(span), ..ErrorSite::default() };
+        // The resolver excludes cycles of type names.
+        while let Ty::Alias(alias) = named
+            && let DefKind::Type { ty, refinement } = &self.program.def(*alias).kind
+        {
+            machine = self.refined(machine, refinement.as_ref(), &site, "");
+            named = ty;
+        }
+    }
+
+    /// Reports an IP, a volume or a login of a member that depends on a data source.
+    fn check_identity_is_known(&mut self, def: DefRef, index: u32, field: Name, value: &Value) {
+        if !matches!(value.data, Data::Unknown(Unknown::Lookup(..)) | Data::Runtime(_)) {
+            return;
+        }
+        let Ok(population) = self.population(def) else { return };
+        let Some(entry) = population.entries.get(index as usize) else { return };
+        let expr = entry.decl.items.iter().find_map(|item| match item {
+            Item::Field { name, value, .. } if *name == field => Some(*value),
+            _ => None,
+        });
+        if let Some(expr) = expr.or_else(|| self.group_field_expr(def, own::MACHINE)) {
+            let what = format!("the {} of a member", self.program.names.text(field));
+            self.known_early(value, def.module, expr, &what);
+        }
+    }
+
+    /// Evaluates the fields of the role, and checks its rules.
+    fn role(&mut self, def: DefRef, role: DefRef) {
+        let program = self.program;
+        let schema = program.schema(role);
+        let origin = Self::def_origin(def);
+        let mut fields = vec![Value::new(Data::Missing, origin); schema.fields.len()];
+        for item in self.group_items(def) {
+            let Item::Field { name, value, .. } = item else { continue };
+            let Some(position) = schema.position(*name) else { continue };
+            let value = self.eval(def.module, *value);
+            self.check_script_variables(*name, &value);
+            fields[position] = self.field_value(value, &schema.fields[position]);
+            if program.names.text(*name) == "autoscale" {
+                self.check_hook(&mut fields[position]);
+            }
+        }
+        let outer = std::mem::replace(&mut self.base, self.stack.len());
+        let (requires, names) = self.requires_of(role);
+        let used = *self.used_by_role.entry(role).or_insert_with(|| used_variables(program, role, requires));
+        let variables = self.role_variables(def, used);
+        self.stack.extend(variables);
+        self.role_defaults(role, &mut fields, origin);
+        self.missing_fields(&fields, role, origin, None);
+        self.stack.extend_from_slice(&fields);
+        self.requires(role.module, requires, &names, Some(origin));
+        self.stack.truncate(self.base);
+        self.base = outer;
+        if let Some(state) = self.groups.get_mut(&def) {
+            state.role = fields;
+        }
+    }
+
+    /// Reports secrets and runtime fields in `autoscale`. Controllers read it from the revision, which has neither.
+    fn check_hook(&mut self, hook: &mut Value) {
+        let Data::Record(fields) = &hook.data else { return };
+        for (field, value) in fields.iter() {
+            if matches!(value.data, Data::Script(_)) {
+                self.check_script_variables(*field, value);
+            } else if value.has_runtime_field() {
+                let (span, field) = (self.origin_span(value.origin), self.program.names.text(*field));
+                let message = || format!("`{field}` of `autoscale` is known only at run time");
+                self.report.error(codes::RUNTIME_VALUE_USED, span, message);
+            }
+        }
+        if hook.has_runtime_field() {
+            // The rules of the role would report it again.
+            hook.data = Data::Error;
+        }
+    }
+
+    /// Reports variables of a script that only the `setup` of a machine can have.
+    fn check_script_variables(&mut self, field: Name, value: &Value) {
+        let Data::Script(script) = &value.data else { return };
+        let program = self.program;
+        let (span, field) = (self.origin_span(value.origin), program.names.text(field));
+        for (name, variable) in &script.variables {
+            let (code, problem) = if variable.has_secret(program) {
+                (codes::SECRET_USED, "is a secret")
+            } else if variable.has_runtime_field() {
+                (codes::RUNTIME_VALUE_USED, "is known only at run time")
+            } else {
+                continue;
+            };
+            let message = format!("the variable {name} of the script `{field}` {problem}");
+            let help = "only `setup` can use it: write it to a file there, and read that file";
+            self.report.push(|_| Diagnostic::error(code, span, message).with_help(help));
+        }
+    }
+
+    /// The values of [`crate::hir::ROLE_VARIABLES`] for a group. Those without a bit in `used` are missing.
+    fn role_variables(&mut self, def: DefRef, used: u64) -> [Value; ROLE_VARIABLES.len()] {
+        let origin = Self::def_origin(def);
+        let missing = Value::new(Data::Missing, origin);
+        let is_used = |slot: u32| used & (1 << slot) != 0;
+        // With a duplicate ID, the number of members is not certain.
+        let unknown = self.state(def).has_duplicate.then(|| Value::new(Data::Error, origin));
+        let count = unknown.clone().unwrap_or_else(|| self.group_count(def));
+        let members = match unknown {
+            Some(unknown) => unknown,
+            None if is_used(MEMBERS) => self.member_records(def),
+            None => missing.clone(),
+        };
+        let leads = match self.leads {
+            LeaderGroup::Group(leader, origin) if leader == def => Value::new(Data::Bool(true), origin),
+            LeaderGroup::Group(..) | LeaderGroup::None => Value::new(Data::Bool(false), origin),
+            LeaderGroup::Unknown => Value::new(Data::Error, origin),
+        };
+        let machines = if is_used(MACHINES) { self.machine_records(def) } else { missing.clone() };
+        let leader = match self.leads {
+            _ if !is_used(LEADER) => missing.clone(),
+            LeaderGroup::Group(leader, _) => self.first_machine(leader),
+            LeaderGroup::None | LeaderGroup::Unknown => self.first_machine(def),
+        };
+        let reads_secrets = if is_used(READS_SECRETS) { self.reads_secrets(def) } else { missing.clone() };
+        let sets_role = match is_used(SETS_ROLE) {
+            true => self.any_machine(def, "role", |role| matches!(role.data, Data::Str(_))),
+            false => missing.clone(),
+        };
+        let has_data_volume = match is_used(HAS_DATA_VOLUME) {
+            true => self.any_machine(def, "data_volume", |volume| matches!(volume.data, Data::Config(_))),
+            false => missing,
+        };
+        [count, members, leads, machines, leader, reads_secrets, sets_role, has_data_volume, self.has_range(def)]
+    }
+
+    /// The record of the first machine of a group, for the rules of roles.
+    fn first_machine(&mut self, def: DefRef) -> Value {
+        if let Some(first) = &self.state(def).first_machine {
+            return first.clone();
+        }
+        let machines = self.machine_records(def);
+        let first = match &machines.data {
+            Data::List(records) => records.first().cloned().unwrap_or_else(|| Value::new(Data::Error, machines.origin)),
+            _ => machines,
+        };
+        self.state(def).first_machine = Some(first.clone());
+        first
+    }
+
+    /// True if a setup script of the group, or of one of its members, reads a secret.
+    fn reads_secrets(&mut self, def: DefRef) -> Value {
+        let program = self.program;
+        self.any_machine(def, "setup", |setup| setup.has_secret(program))
+    }
+
+    /// True if a field of the machine of a group, or of one of its members, meets a condition. The origin is that field.
+    fn any_machine(&mut self, def: DefRef, field: &str, meets: impl Fn(&Value) -> bool) -> Value {
+        let no = Value::new(Data::Bool(false), Self::def_origin(def));
+        let Some((config, field)) = self.machine_config(def).zip(self.program.names.find(field)) else { return no };
+        let Some(position) = self.program.schema(config.def).position(field) else { return no };
+        let members = self.population(def).map_or(0, |population| population.entries.len());
+        let own = (0..members).filter_map(|index| {
+            let member = self.member_value(def, u32::try_from(index).ok()?)?;
+            member.overrides.iter().find(|(at, _)| *at == position).map(|(_, value)| value.clone())
+        });
+        let values: Vec<Value> = own.chain(config.fields.get(position).cloned()).collect();
+        match values.iter().find(|value| meets(value)) {
+            Some(value) => Value::new(Data::Bool(true), value.origin),
+            None => no,
+        }
+    }
+
+    /// Sets missing fields of a role to their default values, which can use the variables on the stack.
+    fn role_defaults(&mut self, role: DefRef, fields: &mut [Value], origin: Origin) {
+        for (field, value) in self.program.schema(role).fields.iter().zip(fields) {
+            match field.default {
+                Some(default) if matches!(value.data, Data::Missing) => {
+                    let found = self.eval(default.module, default.expr);
+                    let found = self.field_value(found, field);
+                    *value = self.as_default(found);
+                }
+                None if matches!(value.data, Data::Missing) && matches!(field.ty, Ty::Opt(_)) => {
+                    *value = self.absent(field, origin);
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Records for the rules of roles: one machine for each network of a group.
+    fn machine_records(&mut self, def: DefRef) -> Value {
+        let origin = Self::def_origin(def);
+        let program = self.program;
+        let error = || Value::new(Data::Error, origin);
+        let names = ["id", "network", "cidr"].map(|text| program.names.find(text));
+        let [Some(id), Some(network), Some(cidr)] = names else { return error() };
+        let Some(config) = self.machine_config(def) else { return error() };
+        let group = program.path_of(def);
+        let Some(position) = program.schema(config.def).position(network) else {
+            // Hosts that exist already have no declared network. The address of the first one represents it.
+            let first = self.member_value(def, 0).map(|member| member.ip.clone());
+            let addresses = match first {
+                Some(Value { data: Data::Ip(ip), origin }) => Value::new(Data::Cidr(ip.into()), origin),
+                Some(unknown @ Value { data: Data::Unknown(_), .. }) => unknown,
+                _ => return error(),
+            };
+            let text = |text: &str| Value::new(Data::Str(text.into()), origin);
+            let fields = vec![(id, text(&group)), (network, text("")), (cidr, addresses)];
+            return Value::new(Data::List(Rc::new(vec![Value::new(Data::Record(Rc::new(fields)), origin)])), origin);
+        };
+        let mut machines = Vec::new();
+        if self.count_field(def).is_some() {
+            machines.push((group, config.fields[position].clone()));
+        } else {
+            let population = match self.population(def) {
+                Ok(population) => population,
+                Err(other) => return Value::new(other.data, origin),
+            };
+            let mut known = BTreeSet::new();
+            for (index, entry) in (0..).zip(&population.entries) {
+                let Some(member) = self.member_value(def, index) else { return error() };
+                let own = member.overrides.iter().find(|(at, _)| *at == position).map(|(_, value)| value);
+                let mut place = own.unwrap_or(&config.fields[position]).clone();
+                if matches!(place.data, Data::Resource(resource) if !known.insert(resource)) {
+                    continue;
+                }
+                // The origin is the field of the member, not the declaration of the network.
+                let written = entry.decl.items.iter().find_map(|item| match item {
+                    Item::Field { name, value, .. } if *name == network => Some(*value),
+                    _ => None,
+                });
+                place.origin = written.map_or(place.origin, |written| Origin::expr(def.module, written));
+                machines.push((format!("{group}.{}", entry.id), place));
+            }
+        }
+        let mut records = Vec::with_capacity(machines.len());
+        for (machine, place) in machines {
+            let Data::Resource(resource) = place.data else { return Value::new(place.data, origin) };
+            let addresses = self.resource_field(resource, cidr, place.origin);
+            let fields = vec![
+                (id, Value::new(Data::Str(machine.into()), origin)),
+                (network, Value::new(Data::Str(self.address(resource).into()), place.origin)),
+                (cidr, addresses),
+            ];
+            records.push(Value::new(Data::Record(Rc::new(fields)), place.origin));
+        }
+        Value::new(Data::List(Rc::new(records)), origin)
+    }
+
+    /// Records for the rules of roles: all members of a group.
+    fn member_records(&mut self, def: DefRef) -> Value {
+        let origin = Self::def_origin(def);
+        let population = match self.population(def) {
+            Ok(population) => population,
+            Err(other) => return Value::new(other.data, origin),
+        };
+        let program = self.program;
+        let names = ["id", "ip", "volume"].map(|text| program.names.find(text));
+        let [Some(id), Some(ip), Some(volume)] = names else { return Value::new(Data::Error, origin) };
+        let mut records = Vec::with_capacity(population.entries.len());
+        for (index, entry) in population.entries.iter().enumerate() {
+            let Some(member) = self.member_value(def, u32::try_from(index).unwrap_or(u32::MAX)) else { continue };
+            let here = self.span_origin(program.span(def.module, entry.decl.span));
+            // The origin of a missing IP or volume is the member.
+            let own = |value: &Value| match value.data {
+                Data::None => Value::new(Data::None, here),
+                _ => value.clone(),
+            };
+            let fields = vec![
+                (id, Value::new(Data::Str(entry.id.clone()), here)),
+                (ip, own(&member.ip)),
+                (volume, own(&member.volume)),
+            ];
+            records.push(Value::new(Data::Record(Rc::new(fields)), here));
+        }
+        Value::new(Data::List(Rc::new(records)), origin)
+    }
+}
+
+/// The variables that the rules and default values of a role use, as bits by slot.
+fn used_variables(program: &Program, role: DefRef, requires: &[Item]) -> u64 {
+    let mut left = Vec::new();
+    roots_of(requires, &mut left);
+    left.extend(program.schema(role).fields.iter().filter_map(|field| Some(field.default.as_ref()?.expr)));
+    let mut used = 0;
+    while let Some(expr) = left.pop() {
+        match program.expr(role.module, expr) {
+            Expr::Local(slot) => used |= 1u64.checked_shl(*slot).unwrap_or(0),
+            _ => parts_of_expr(program, role.module, expr, &mut left),
+        }
+    }
+    used
+}
+
+/// The expressions of rules that decide whether they are met.
+fn roots_of(items: &[Item], roots: &mut Vec<ExprId>) {
+    for item in items {
+        match item {
+            Item::Require(require) => roots.extend(require.message.into_iter().chain([require.condition])),
+            Item::For(repeated) => {
+                roots.extend(repeated.condition.into_iter().chain([repeated.iterated]));
+                roots_of(&repeated.items, roots);
+            }
+            Item::If(conditional) => {
+                roots.push(conditional.condition);
+                roots_of(&conditional.items, roots);
+            }
+            _ => {}
+        }
+    }
+}
+
+/// True for members, and for wrong items that may be meant as members.
+pub(super) fn is_for_members(item: &Item) -> bool {
+    !matches!(item, Item::Field { .. } | Item::Error) && item.has(|item| !item.is_require())
+}

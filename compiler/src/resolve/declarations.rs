@@ -1,0 +1,243 @@
+//! Declarations of a file.
+
+use kit_lang::SyntaxKind;
+use kit_lang::ast::{self, AstNode};
+
+use super::Resolver;
+use crate::diagnostics;
+use crate::hir::{Binding, Cluster, DeclKind, DefKind, FnParam, Item, Module, Refinement, Target, TextSpan, Ty};
+use crate::names::BUILT_IN_NAMES;
+
+/// Declarations. Their names are declared before their bodies are resolved, because a file has no order.
+impl Resolver<'_> {
+    /// Declares the name of a declaration and returns its index among the definitions.
+    pub(super) fn declare(&mut self, declaration: &ast::Decl) -> Option<u32> {
+        let kind = match declaration {
+            ast::Decl::Param(_) => DeclKind::Param,
+            ast::Decl::Let(_) => DeclKind::Let,
+            ast::Decl::Type(_) => DeclKind::Type,
+            ast::Decl::Fn(_) => DeclKind::Fn,
+            ast::Decl::Resource(_) => DeclKind::Resource,
+            ast::Decl::Group(_) => DeclKind::Group,
+            ast::Decl::ExternResource(_) => DeclKind::ResourceType,
+            ast::Decl::ExternRole(_) => DeclKind::Role,
+            ast::Decl::Component(_) => DeclKind::Component,
+            ast::Decl::Output(_) => DeclKind::Output,
+            _ => return None,
+        };
+        if self.outer.is_some() && !is_allowed_in_component(declaration) {
+            return None;
+        }
+        let written = declaration.name()?;
+        let span = Self::name_span(&written);
+        let name = self.program.names.intern(written.text());
+        if BUILT_IN_NAMES.contains(&written.text()) {
+            let at = self.span(span);
+            self.report.push(|_| diagnostics::reserved_name(at, written.text()));
+        }
+        let index = u32::try_from(self.kinds.len()).ok()?;
+        if kind == DeclKind::Output {
+            self.declare_output(name, span, index)?;
+        } else {
+            self.kinds.push(kind);
+            self.name_spans.push((name, span));
+            if let Some(hidden) = self.outer.as_ref().and_then(|outer| outer.visible(name)) {
+                self.shadowed(name, span, hidden);
+            }
+            self.bind(name, Binding::Def(index), span);
+        }
+        self.record_declaration(&written, Target::Def(self.def_ref(index)));
+        Some(index)
+    }
+
+    /// Resolves the body of a declaration.
+    pub(super) fn definition(&mut self, declaration: &ast::Decl) -> DefKind {
+        match declaration {
+            ast::Decl::Param(param) => {
+                if self.errors.touches(param) {
+                    let default = Some(self.error_expr(Self::text_span(param)));
+                    return DefKind::Param { ty: Ty::Error, default, refinement: None };
+                }
+                let ty = self.ty(param.ty());
+                let default = param.default().map(|value| self.expr(&value));
+                let refinement = param.refinement().map(|refinement| self.refinement(&refinement));
+                DefKind::Param { ty, default, refinement }
+            }
+            ast::Decl::Let(declaration) => {
+                let ty = declaration.ty().filter(|_| !self.errors.touches(declaration)).map(|ty| self.read_type(&ty));
+                DefKind::Let { ty, value: self.value_of(declaration.value(), declaration) }
+            }
+            ast::Decl::Type(declaration) => {
+                if self.errors.touches(declaration) {
+                    return DefKind::Type { ty: Ty::Error, refinement: None };
+                }
+                let ty = self.ty(declaration.ty());
+                let refinement = declaration.refinement().map(|refinement| self.refinement(&refinement));
+                DefKind::Type { ty, refinement }
+            }
+            ast::Decl::Fn(function) => self.function(function),
+            ast::Decl::Resource(resource) => DefKind::Resource { value: self.value_of(resource.value(), resource) },
+            ast::Decl::Group(group) => self.group(group),
+            ast::Decl::ExternResource(declaration) => {
+                let (schema, requires) = self.extern_body(declaration.items(), false);
+                DefKind::ExternResource { schema, requires }
+            }
+            ast::Decl::ExternRole(declaration) => {
+                let (schema, requires) = self.extern_body(declaration.items(), true);
+                DefKind::ExternRole { schema, requires }
+            }
+            ast::Decl::Component(component) => self.component(component),
+            ast::Decl::Output(output) => {
+                let ty = output.ty().filter(|_| !self.errors.touches(output)).map(|ty| self.read_type(&ty));
+                DefKind::Output { ty, value: self.value_of(output.value(), output) }
+            }
+            _ => DefKind::Error,
+        }
+    }
+
+    /// Resolves a declaration without a name in the namespace of the file.
+    pub(super) fn unnamed_declaration(&mut self, declaration: &ast::Decl, module: &mut Module) {
+        if self.outer.is_some() && !is_allowed_in_component(declaration) {
+            return;
+        }
+        match declaration {
+            ast::Decl::Cluster(cluster) => {
+                let mut items = self.block(cluster.block());
+                if self.errors.touches(cluster) {
+                    items.push(Item::Error);
+                }
+                module.clusters.push(Cluster { span: Self::text_span(cluster), items });
+            }
+            ast::Decl::For(repeated) => module.requires.push(self.for_block(repeated)),
+            ast::Decl::If(conditional) => module.requires.push(self.if_block(conditional)),
+            ast::Decl::Require(require) => module.requires.push(self.require(require)),
+            ast::Decl::Test(test) => {
+                let test = self.test(test, &module.tests);
+                module.tests.extend(test);
+            }
+            // Data sources are declared before, modules are loaded before, and a missing name is a syntax error.
+            _ => {}
+        }
+    }
+
+    /// Reports a declaration that is not allowed in a component, in a module, or outside of the standard library.
+    pub(super) fn check_allowed_here(&mut self, declaration: &ast::Decl) {
+        let (keyword, is_allowed_in_module) = match declaration {
+            ast::Decl::ExternResource(_) => ("extern resource", self.is_std),
+            ast::Decl::ExternRole(_) => ("extern role", self.is_std),
+            ast::Decl::Param(_) => ("param", false),
+            ast::Decl::Cluster(_) => ("cluster", false),
+            ast::Decl::Output(_) => ("output", false),
+            ast::Decl::Metadata(_) => ("metadata", false),
+            ast::Decl::Resource(_) => ("resource", false),
+            ast::Decl::Group(_) => ("group", false),
+            ast::Decl::Component(_) => ("component", true),
+            ast::Decl::Use(_) => ("use", true),
+            ast::Decl::Test(_) => ("test", true),
+            _ => return,
+        };
+        let start = Self::text_span(declaration).start;
+        let span = self.span(TextSpan { start, end: start + u32::try_from(keyword.len()).unwrap_or(0) });
+        if self.outer.is_some() {
+            if !is_allowed_in_component(declaration) {
+                self.report.push(|_| diagnostics::not_in_component(span, keyword));
+            }
+        } else if keyword.starts_with("extern") && !self.is_std {
+            self.report.push(|_| diagnostics::only_in_std(span, keyword));
+        } else if self.module != 0 && !self.is_std && !is_allowed_in_module {
+            // A file with a cluster is reported where it is used.
+            let file = declaration.syntax().parent();
+            if !file.is_some_and(|file| file.children().any(|other| other.kind() == SyntaxKind::CLUSTER)) {
+                self.report.push(|_| diagnostics::not_in_used_module(span, keyword));
+            }
+        }
+    }
+
+    /// Reports values among the declarations. Their names count as declared.
+    pub(super) fn values_in_file(&mut self, file: &ast::File) {
+        for field in file.values() {
+            let Some(key) = field.key().and_then(|key| key.plain_text()) else { continue };
+            let start = Self::text_span(&field).start;
+            let span = self.span(TextSpan { start, end: start + u32::try_from(key.len()).unwrap_or(0) });
+            let name = self.program.names.intern(&key);
+            self.undefined.insert(name);
+            self.report.push(|_| diagnostics::value_in_file(span, &key));
+        }
+    }
+
+    fn function(&mut self, function: &ast::Fn) -> DefKind {
+        if self.errors.touches(function) {
+            return DefKind::Error;
+        }
+        let params = self.fn_params(function.params());
+        for param in function.params() {
+            if let Some(name) = param.name() {
+                self.enter(&name);
+            }
+        }
+        let ret = function.result().map(|ty| self.read_type(&ty));
+        let body = function.body().filter(|body| !self.errors.is_anywhere_in(body));
+        let body = self.constant(|resolver| resolver.expr_or_error(body, Self::text_span(function)));
+        DefKind::Fn { params, ret, body }
+    }
+
+    pub(super) fn fn_params(&mut self, params: impl Iterator<Item = ast::FnParam>) -> Vec<FnParam> {
+        let mut all = Vec::new();
+        for param in params {
+            let Some(name) = param.name() else { continue };
+            let ty = self.ty(param.ty());
+            let default = param.default().map(|value| self.constant(|resolver| resolver.expr(&value)));
+            all.push(FnParam { name: self.program.names.intern(name.text()), ty, default });
+        }
+        all
+    }
+
+    /// Resolves a part that can use only constants and functions.
+    pub(super) fn constant<R>(&mut self, resolve: impl FnOnce(&mut Self) -> R) -> R {
+        let outer = std::mem::replace(&mut self.only_constants, true);
+        let result = resolve(self);
+        self.only_constants = outer;
+        result
+    }
+
+    /// `where it … else "…"`, with `it` as the only variable.
+    pub(super) fn refinement(&mut self, refinement: &ast::Refinement) -> Refinement {
+        let outer = std::mem::take(&mut self.scope);
+        let it = self.program.names.intern("it");
+        let span = Self::text_span(refinement);
+        self.scope.push((it, span));
+        let condition = self.expr_or_error(refinement.condition(), span);
+        let message = refinement.message().map(|message| self.expr(&message));
+        self.scope = outer;
+        Refinement { module: self.module, condition, message, span }
+    }
+
+    fn group(&mut self, group: &ast::Group) -> DefKind {
+        let mut role = None;
+        if let Some(path) = group.role() {
+            match self.type_path(&path) {
+                Some((def, DeclKind::Role)) => role = Some(def),
+                Some((def, kind)) => self.wrong_kind(Self::text_span(&path), "a role", kind, &self.path_of(def)),
+                None => {}
+            }
+        }
+        let mut items = self.block(group.block());
+        if self.errors.may_declare("member") || self.errors.is_cut_short(group) {
+            items.push(Item::Error);
+        }
+        DefKind::Group { role, items }
+    }
+}
+
+fn is_allowed_in_component(declaration: &ast::Decl) -> bool {
+    !matches!(
+        declaration,
+        ast::Decl::Cluster(_)
+            | ast::Decl::Component(_)
+            | ast::Decl::Use(_)
+            | ast::Decl::Metadata(_)
+            | ast::Decl::ExternResource(_)
+            | ast::Decl::ExternRole(_)
+            | ast::Decl::Test(_)
+    )
+}
