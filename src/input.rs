@@ -88,8 +88,9 @@ impl Input {
     fn build_offline(&self, console: &mut Console) -> Result<(Built, BTreeMap<String, AnswerOrigin>), Failure> {
         let mut resolver = DataSourceResolver::new(&self.file, default_state_directory()).offline();
         let built = self.built(&mut resolver, console)?;
-        let asked = resolver.into_origins();
-        let open = asked.iter().filter(|(_, asked)| asked.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
+        let origins = resolver.into_origins();
+        let open =
+            origins.iter().filter(|(_, origins)| origins.by == PLACEHOLDER).map(|(key, _)| format!("meta.{key}"));
         let open: Vec<String> = open.collect();
         if !open.is_empty() {
             let keys = printable(&open.join(", ")).into_owned();
@@ -98,7 +99,7 @@ impl Input {
                 "no network is used: placeholder values for {keys}; --metadata SNAPSHOT.json gives the real ones"
             )?;
         }
-        Ok((built, asked))
+        Ok((built, origins))
     }
 
     /// Returns a JSON Schema of the file's parameters. None if the file has errors.
@@ -160,8 +161,8 @@ impl Input {
     /// Reads the file and its inputs. None if either has errors.
     pub(crate) fn read(&self, findings: &mut Findings) -> Option<(SourceId, Inputs)> {
         let root = load_program(&self.file, findings);
-        let (inputs, wrong) = self.input_args.read(&mut findings.sources);
-        findings.diagnostics.extend(wrong);
+        let (inputs, input_errors) = self.input_args.read(&mut findings.sources);
+        findings.diagnostics.extend(input_errors);
         let root = root?;
         if findings.has_errors() {
             // Report all other errors of the file and its inputs in the same run.
@@ -197,7 +198,7 @@ impl Input {
                     findings.omitted += found.omitted;
                     return None;
                 }
-                Step::Need(asked) => match resolver.answer(&asked) {
+                Step::Need(lookups) => match resolver.answer(&lookups) {
                     Ok(answers) => inputs.answer(answers),
                     Err(unanswered) => {
                         findings.diagnostics.extend(unanswered);

@@ -237,11 +237,11 @@ fn parameters(evaluator: &mut Evaluator<'_>, inputs: &Inputs) -> Vec<ParameterVa
     let value_of = |(index, def): (u32, &Def)| {
         let value = evaluator.def_value(DefRef { module: 0, index });
         let name = program.names.text(def.name).to_owned();
-        let given = inputs.params.get(&name).map(|input| input.by);
+        let origin = inputs.params.get(&name).map(|input| input.by);
         ParameterValue {
             value: convert::to_graph(program, &value, &|resource| evaluator.address(resource)),
             name,
-            source: given,
+            source: origin,
         }
     };
     declared.map(value_of).collect()

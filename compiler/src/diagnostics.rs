@@ -2,11 +2,10 @@
 
 use kit_lang::{Diagnostic, Span};
 
-use crate::codes;
 use crate::hir::{DeclKind, FieldTy, Program};
 use crate::names::{BUILT_IN_TYPES, DECLARED_BY_FILES};
 use crate::report::{DiagnosticExt as _, Suggester, listed};
-use crate::stdlib;
+use crate::{codes, stdlib};
 
 /// `` `name`: expected int, found string``; `subject` is the name, or empty.
 fn expected(subject: &str, expected: &str, found: &str) -> String {
@@ -444,8 +443,8 @@ pub(crate) fn missing_fields<'f>(
 ) -> Diagnostic {
     let fields: Vec<&FieldTy> = fields.into_iter().collect();
     let names = listed(fields.iter().map(|field| program.names.text(field.name)));
-    let shown = |field: &&FieldTy| format!("`{} = …` ({})", program.names.text(field.name), program.show(&field.ty));
-    let missing: Vec<String> = fields.iter().map(shown).collect();
+    let describe = |field: &&FieldTy| format!("`{} = …` ({})", program.names.text(field.name), program.show(&field.ty));
+    let missing: Vec<String> = fields.iter().map(describe).collect();
     let owner = if owner.is_empty() { String::new() } else { format!(" of `{owner}`") };
     let plural = if fields.len() == 1 { "" } else { "s" };
     Diagnostic::error(codes::MISSING_FIELD, span, format!("missing field{plural} {names}{owner}"))

@@ -335,7 +335,7 @@ impl<'a> Evaluator<'a> {
         let def = DefRef { module: origin.module, index: origin.index };
         match origin.kind {
             OriginKind::Param => {
-                self.params.get(&origin.index).map_or_else(|| self.program.def_span(def), |given| given.span)
+                self.params.get(&origin.index).map_or_else(|| self.program.def_span(def), |input| input.span)
             }
             OriginKind::Place => self.spans.get(origin.index as usize).copied().unwrap_or_default(),
             OriginKind::Def => self.program.def_span(def),

@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 
 use kit_lang::Diagnostic;
 
-use crate::codes;
-use crate::convert;
-use crate::diagnostics;
 use crate::eval::{InputValue, ParamBinding};
 use crate::hir::{Def, DefKind, Program};
 use crate::inputs::{InputSource, Inputs, ParamInput, ParamValue};
 use crate::report::Report;
 use crate::sources::Sources;
 use crate::value::{Data, Origin, OriginKind, Value};
+use crate::{codes, convert, diagnostics};
 
 /// Hides the values of secrets in the text of diagnostics. A value for an unknown parameter may be a secret, too.
 pub(crate) fn hide_inputs(program: &Program, sources: &mut Sources, inputs: &Inputs) {
@@ -26,7 +24,7 @@ pub(crate) fn hide_inputs(program: &Program, sources: &mut Sources, inputs: &Inp
 
 /// Converts the values to the types of the parameters. Keys are indexes of definitions.
 pub(crate) fn input_params(program: &Program, inputs: &Inputs, report: &mut Report) -> BTreeMap<u32, ParamBinding> {
-    let mut given = BTreeMap::new();
+    let mut parameters = BTreeMap::new();
     for (name, input) in &inputs.params {
         let params = || (0..).zip(&program.module(0).defs).filter(|(_, def)| matches!(def.kind, DefKind::Param { .. }));
         let found = params().find(|(_, def)| program.names.text(def.name) == name);
@@ -40,7 +38,7 @@ pub(crate) fn input_params(program: &Program, inputs: &Inputs, report: &mut Repo
                     // A parameter with a misspelt name is not missing.
                     let origin = Origin { kind: OriginKind::Param, module: 0, index };
                     let value = InputValue::Known(Value::new(Data::Error, origin));
-                    given.entry(index).or_insert(ParamBinding { value, span: input.span, parts: None });
+                    parameters.entry(index).or_insert(ParamBinding { value, span: input.span, parts: None });
                 }
                 unknown_parameter(name, input, known, report);
             }
@@ -72,9 +70,9 @@ pub(crate) fn input_params(program: &Program, inputs: &Inputs, report: &mut Repo
                 Value::new(Data::Error, origin)
             }))
         };
-        given.insert(index, ParamBinding { value, span: input.span, parts: input.parts.clone() });
+        parameters.insert(index, ParamBinding { value, span: input.span, parts: input.parts.clone() });
     }
-    given
+    parameters
 }
 
 /// Reports a value for an unknown parameter. An environment variable may be for another file, so only a similar name gives a warning.

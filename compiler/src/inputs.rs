@@ -155,11 +155,11 @@ impl Inputs {
         self.param(name, ParamInput { value, name: span, span, by: InputSource::Variable, parts });
     }
 
-    /// Adds a secret parameter. Diagnostics have the text `shown` instead of the value.
-    pub fn secret(&mut self, sources: &mut Sources, shown: &str, name: &str, text: String) {
-        let source = sources.add("--secret", shown);
-        let span = span_of(source, 0, shown.len());
-        let name_span = if shown.starts_with(name) { span_of(source, 0, name.len()) } else { span };
+    /// Adds a secret parameter. Diagnostics have the text `label` instead of the value.
+    pub fn secret(&mut self, sources: &mut Sources, label: &str, name: &str, text: String) {
+        let source = sources.add("--secret", label);
+        let span = span_of(source, 0, label.len());
+        let name_span = if label.starts_with(name) { span_of(source, 0, name.len()) } else { span };
         let value = ParamValue::Text(text);
         self.param(name, ParamInput { value, name: name_span, span, by: InputSource::Secret, parts: None });
     }
@@ -192,7 +192,7 @@ impl Inputs {
     /// # Errors
     /// All errors of the file. Valid parameters are added nevertheless.
     pub fn params_file(&mut self, sources: &Sources, source: SourceId, private: bool) -> Result<(), Vec<Diagnostic>> {
-        let (found, wrong) = entries(sources, source, "{\"size\": 4}");
+        let (found, errors) = entries(sources, source, "{\"size\": 4}");
         for Entry { key, name, value, span, parts } in found {
             if key == SCHEMA_KEY && matches!(value, Some(Value::String(_))) {
                 continue;
@@ -200,7 +200,7 @@ impl Inputs {
             let value = value.map_or(ParamValue::Refused, ParamValue::Data);
             self.param(key, ParamInput { value, name, span, by: InputSource::File { private }, parts });
         }
-        if wrong.is_empty() { Ok(()) } else { Err(wrong) }
+        if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
     /// Adds the values of a round of lookups, by key.

@@ -37,7 +37,7 @@ impl Report {
     /// Adds a diagnostic. It is not created if the report is full, and dropped if the report has it already.
     pub(crate) fn push(&mut self, create: impl FnOnce(&mut Suggester<'_>) -> Diagnostic) {
         if self.sink.is_full() {
-            if self.sink.as_slice().iter().all(|kept| kept.severity == Severity::Error) {
+            if self.sink.as_slice().iter().all(|earlier| earlier.severity == Severity::Error) {
                 self.sink.count_dropped();
                 return;
             }
@@ -48,8 +48,8 @@ impl Report {
             return;
         }
         let diagnostic = self.create(create);
-        let is_same = |kept: &Diagnostic| {
-            (kept.span, kept.code, &kept.message) == (diagnostic.span, diagnostic.code, &diagnostic.message)
+        let is_same = |earlier: &Diagnostic| {
+            (earlier.span, earlier.code, &earlier.message) == (diagnostic.span, diagnostic.code, &diagnostic.message)
         };
         let is_inside = |text: &Span| {
             text.source == diagnostic.span.source && (text.start..text.end).contains(&diagnostic.span.start)
@@ -67,13 +67,13 @@ impl Report {
         span: Span,
         create: impl FnOnce(&mut Suggester<'_>) -> Diagnostic,
     ) {
-        let kept = self.sink.as_slice();
-        let is_same = |index: &usize| kept[*index].code == code && kept[*index].span == span;
+        let diagnostics = self.sink.as_slice();
+        let is_same = |index: &usize| diagnostics[*index].code == code && diagnostics[*index].span == span;
         let same_cause = self.repetitions.iter_mut().filter(|(_, (known, _))| *known == cause);
         let Some((first, (_, count))) =
             same_cause.map(|(index, known)| (*index, known)).find(|(index, _)| is_same(index))
         else {
-            let index = kept.len();
+            let index = diagnostics.len();
             self.push(create);
             if self.sink.as_slice().len() > index {
                 self.repetitions.insert(index, (cause, 0));
@@ -83,10 +83,12 @@ impl Report {
         *count += 1;
         if *count <= MAX_MERGED {
             let labels = self.create(create).labels;
-            self.sink.amend(first, |kept| {
+            self.sink.amend(first, |diagnostics| {
                 for label in labels {
-                    if kept.labels.len() < MAX_LABELS && kept.labels.iter().all(|known| known.span != label.span) {
-                        kept.labels.push(label);
+                    if diagnostics.labels.len() < MAX_LABELS
+                        && diagnostics.labels.iter().all(|known| known.span != label.span)
+                    {
+                        diagnostics.labels.push(label);
                     }
                 }
             });
@@ -134,7 +136,7 @@ impl Report {
 
     /// True if there is a diagnostic with this code.
     pub(crate) fn has(&self, code: Code) -> bool {
-        self.sink.as_slice().iter().any(|kept| kept.code == code)
+        self.sink.as_slice().iter().any(|diagnostic| diagnostic.code == code)
     }
 
     pub(crate) fn has_errors(&self) -> bool {
@@ -155,7 +157,7 @@ impl Report {
     /// The diagnostics, sorted by their places.
     pub(crate) fn into_sorted(mut self) -> Vec<Diagnostic> {
         for (index, (_, count)) in self.repetitions.iter().filter(|(_, (_, count))| *count > 0) {
-            self.sink.amend(*index, |kept| kept.message.push_str(&format!(" (and {count} more)")));
+            self.sink.amend(*index, |first| first.message.push_str(&format!(" (and {count} more)")));
         }
         self.sink.into_sorted()
     }
@@ -244,9 +246,9 @@ impl Suggester<'_> {
 pub(crate) fn listed<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
     const MAX_LISTED: usize = 12;
     let all: Vec<&str> = names.into_iter().collect();
-    let shown: Vec<String> = all.iter().take(MAX_LISTED).map(|name| format!("`{name}`")).collect();
+    let listed: Vec<String> = all.iter().take(MAX_LISTED).map(|name| format!("`{name}`")).collect();
     let rest = all.len().saturating_sub(MAX_LISTED);
-    shown.join(", ") + &if rest > 0 { format!(" and {rest} more") } else { String::new() }
+    listed.join(", ") + &if rest > 0 { format!(" and {rest} more") } else { String::new() }
 }
 
 /// Optional parts of a diagnostic.

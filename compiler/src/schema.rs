@@ -125,8 +125,8 @@ fn of_type(program: &Program, ty: &Ty) -> Map<String, Value> {
             }
         }
         Ty::Record(record) => {
-            let given = || record.fields.iter().filter(|field| !field.is_runtime);
-            let properties: Map<String, Value> = given()
+            let settable = || record.fields.iter().filter(|field| !field.is_runtime);
+            let properties: Map<String, Value> = settable()
                 .map(|field| {
                     let mut schema = of_type(program, &field.ty);
                     if let Some(refinement) = &field.refinement {
@@ -136,7 +136,7 @@ fn of_type(program: &Program, ty: &Ty) -> Map<String, Value> {
                 })
                 .collect();
             let required: Vec<&str> =
-                given().filter(|field| !field.may_be_absent()).map(|field| program.names.text(field.name)).collect();
+                settable().filter(|field| !field.may_be_absent()).map(|field| program.names.text(field.name)).collect();
             let mut schema = json!({ "type": "object", "properties": properties, "additionalProperties": false });
             if !required.is_empty() {
                 schema["required"] = json!(required);

@@ -187,8 +187,8 @@ impl Program {
             Ty::Map(of) => Ty::Map(inner(of)),
             Ty::Opt(of) => Ty::Opt(inner(of)),
             Ty::Record(record) => {
-                let given = |field: &FieldTy| FieldTy { ty: self.without_secrets(&field.ty), ..field.clone() };
-                Ty::Record(Rc::new(RecordTy { fields: record.fields.iter().map(given).collect() }))
+                let public_field = |field: &FieldTy| FieldTy { ty: self.without_secrets(&field.ty), ..field.clone() };
+                Ty::Record(Rc::new(RecordTy { fields: record.fields.iter().map(public_field).collect() }))
             }
             other => other.clone(),
         }

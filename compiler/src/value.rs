@@ -2,13 +2,12 @@
 
 mod text;
 
-pub(crate) use text::{show_value, write_scalar};
-
 use std::net::IpAddr;
 use std::rc::Rc;
 
 use indexmap::IndexMap;
 use ipnet::IpNet;
+pub(crate) use text::{show_value, write_scalar};
 
 use crate::hir::{DefKind, DefRef, Expr, ExprId, Program};
 use crate::names::Name;
@@ -241,8 +240,8 @@ impl Value {
             Data::Record(fields) => fields.iter().find_map(|(_, value)| value.first_unresolved()),
             // Missing fields of a configuration are checked when the resource is created. Runtime fields are always missing.
             Data::Config(config) => {
-                let given = config.fields.iter().filter(|field| !matches!(field.data, Data::Missing));
-                given.filter_map(Value::first_unresolved).next()
+                let set_fields = config.fields.iter().filter(|field| !matches!(field.data, Data::Missing));
+                set_fields.filter_map(Value::first_unresolved).next()
             }
             Data::Runtime(runtime) => match &**runtime {
                 RuntimeValue::Concat(parts) => parts.iter().find_map(Value::first_unresolved),

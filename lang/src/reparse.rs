@@ -76,8 +76,11 @@ fn member(old: &Parse, old_text: &str, new_text: &str, change: Change) -> Option
     if usize::from(new.text_range().end()) != GROUP.len() + now.len() || !has_all_errors(&again, &new) {
         return None;
     }
-    let kept = again.errors.kept.iter().map(|error| error.moved(GROUP.len(), line.len())).collect();
-    Some(Parse { green: member.replace_with(new.green().into_owned()), errors: SyntaxErrors { kept, ..again.errors } })
+    let moved_errors = again.errors.kept.iter().map(|error| error.moved(GROUP.len(), line.len())).collect();
+    Some(Parse {
+        green: member.replace_with(new.green().into_owned()),
+        errors: SyntaxErrors { kept: moved_errors, ..again.errors },
+    })
 }
 
 /// The member with the byte `at`, if it is directly in a group of the file.

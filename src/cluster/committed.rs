@@ -46,8 +46,8 @@ impl Committed {
     /// Returns the parameters that were given for this revision.
     pub(crate) fn parameters(&self) -> Vec<ParameterSource> {
         let from = ValueFrom::Revision(self.revision.clone());
-        let given = self.graph.parameters().into_iter().flatten();
-        given
+        let recorded = self.graph.parameters().into_iter().flatten();
+        recorded
             .map(|(name, value)| ParameterSource { name: name.clone(), value: value.clone(), from: from.clone() })
             .collect()
     }
@@ -109,10 +109,10 @@ impl CompiledForCluster {
         parameters: Vec<ParameterSource>,
         committed: Option<&Committed>,
     ) -> CompiledForCluster {
-        let given = parameters.iter().filter(|one| one.from != ValueFrom::Default);
-        let given: Properties = given.map(|one| (one.name.clone(), one.value.clone())).collect();
+        let explicit = parameters.iter().filter(|one| one.from != ValueFrom::Default);
+        let explicit: Properties = explicit.map(|one| (one.name.clone(), one.value.clone())).collect();
         CompiledForCluster {
-            graph: graph.with_parameters(given),
+            graph: graph.with_parameters(explicit),
             parameters,
             kept_from: committed.map(|committed| committed.revision.clone()),
             records: committed.is_none_or(|committed| committed.graph.parameters().is_some()),
@@ -141,12 +141,13 @@ impl CompiledForCluster {
         unset: &[String],
         committed: Option<&Committed>,
     ) -> Result<(), Failure> {
-        let kept = committed.and_then(|committed| committed.graph.parameters());
+        let committed_values = committed.and_then(|committed| committed.graph.parameters());
         let known = |name: &String| {
-            self.parameters.iter().any(|one| one.name == *name) || kept.is_some_and(|kept| kept.contains_key(name))
+            self.parameters.iter().any(|one| one.name == *name)
+                || committed_values.is_some_and(|committed_values| committed_values.contains_key(name))
         };
         let Some(name) = unset.iter().find(|name| !known(name)) else { return Ok(()) };
-        let names: Vec<&str> = kept.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
+        let names: Vec<&str> = committed_values.into_iter().flatten().map(|(name, _)| name.as_str()).collect();
         let help = if names.is_empty() { "it has none".to_owned() } else { format!("it has {}", names.join(", ")) };
         let why = format!("--unset {}: the committed revision has no such parameter", printable(name));
         Err(Failure::wrong_usage(codes::NOT_KEPT, why).with_help(help))

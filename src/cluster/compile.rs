@@ -86,7 +86,7 @@ impl Input {
         let Some((root, mut inputs)) = self.read(findings) else { return Ok(None) };
         let mut resolver = DataSourceResolver::new(&self.file, cluster_args.clusters().directory);
         let committed = cluster_args.committed(&identify(root, &inputs, &mut findings.sources, &mut resolver)).await?;
-        let mut kept = BTreeMap::new();
+        let mut committed_names = BTreeMap::new();
         if let Some(committed) = &committed {
             if !keep.refresh {
                 resolver = resolver.keeping(committed.label(), committed.graph.lookups.clone());
@@ -94,12 +94,12 @@ impl Input {
             let parameters = committed.graph.parameters().filter(|_| !self.input_args.replaces_all());
             for (name, value) in parameters.into_iter().flatten().filter(|(name, _)| !keep.unset.contains(name)) {
                 let text = inputs.add_committed(&mut findings.sources, &committed.label(), name, value.clone());
-                kept.extend(text.map(|text| (text, name)));
+                committed_names.extend(text.map(|text| (text, name)));
             }
         }
         let built = self.compile_with_lookups(root, inputs, findings, &mut resolver);
         for found in &mut findings.diagnostics {
-            let Some(name) = kept.get(&found.span.source) else { continue };
+            let Some(name) = committed_names.get(&found.span.source) else { continue };
             found.help = Some(match found.help.take().filter(|_| found.span.start == 0) {
                 // The error is in the name: the file has no such parameter.
                 Some(help) => format!("add --unset {name} to drop the committed value; {help}"),
@@ -179,7 +179,7 @@ fn graph_quietly(
     for _ in 0..=MAX_LOOKUP_ROUNDS {
         match kit_compiler::compile(sources, root, &inputs) {
             Step::Done(compiled) => return Some(compiled.graph),
-            Step::Need(asked) => inputs.answer(resolver.answer(&asked).ok()?),
+            Step::Need(lookups) => inputs.answer(resolver.answer(&lookups).ok()?),
             Step::Failed(_) => break,
         }
     }

@@ -401,7 +401,7 @@ impl Apply {
         if planned.base.is_none() {
             operator.set_first_secrets(&revision.spec, self.cluster_args.secrets())?;
         }
-        let shown = Arc::new(ProgressLine::new());
+        let progress = Arc::new(ProgressLine::new());
         let events = events(self.format);
         let mut members = revision.spec.manager_group().map(|group| group.members.clone()).unwrap_or_default();
         members.retain(|member| operator.connection.can_run_controller(member));
@@ -409,25 +409,25 @@ impl Apply {
         let _serving = serve(listener, &operator, &revision.spec, &members)?;
         let mut restarts = planned.restarts;
         if operator.connection.route() == Route::ProviderOnly {
-            let start = self.start_in_cloud(&operator, revision, restarts, &shown);
+            let start = self.start_in_cloud(&operator, revision, restarts, &progress);
             let manager = tokio::select! {
                 manager = start => manager.map_err(Failure::from),
                 () = interrupt::received() => Err(interrupt::failure()),
             };
-            match manager.inspect_err(|_| shown.finish())? {
+            match manager.inspect_err(|_| progress.finish())? {
                 Some(manager) => (operator, restarts) = (manager, false),
-                None => return self.wait_through_provider(&operator, revision, &shown, begun, console).await,
+                None => return self.wait_through_provider(&operator, revision, &progress, begun, console).await,
             }
         }
         *last_operator = Some(operator.clone());
         let work = pin!(async {
-            bootstrap_or_restart(&operator, revision, restarts, self.time_limit(&revision.spec), &shown).await?;
+            bootstrap_or_restart(&operator, revision, restarts, self.time_limit(&revision.spec), &progress).await?;
             let cluster_state =
-                operator.cluster_state(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
+                operator.cluster_state(&revision.spec, self.time_limit(&revision.spec), &*progress).await?;
             self.cluster_args.share_key(&operator).await?;
             operator.store_secrets(&revision.spec, &self.cluster_args.secrets()).await?;
             if changes || self.yes {
-                update_iam_policy(&operator, revision, &shown).await;
+                update_iam_policy(&operator, revision, &progress).await;
             }
             if cluster_state.value.revision != revision.spec.revision {
                 // The plan was shown for this base. The commit fails if another revision was committed since.
@@ -439,43 +439,43 @@ impl Apply {
                     None => revision.spec.revision.clone(),
                 };
                 let committed = if base == cluster_state.value.revision || planned.base.is_some() {
-                    operator.commit(&base, revision, &*shown).await.map(|_| ())
+                    operator.commit(&base, revision, &*progress).await.map(|_| ())
                 } else {
                     Err(operator.formed_by_another(&cluster_state.value.revision))
                 };
                 match committed {
                     Ok(_) => {
                         let (new, base) = (revision.spec.revision.short(), base.short());
-                        shown.step(&format!("committed revision {new} (was {base})"));
+                        progress.step(&format!("committed revision {new} (was {base})"));
                     }
                     // Another revision was committed first: a watch follows that one.
                     Err(error) if self.watch && error.code == kit_system::codes::BASE_MOVED => {
-                        shown.step(&error.in_one_line());
+                        progress.step(&error.in_one_line());
                     }
                     Err(error) => return Err(error),
                 }
             } else {
-                operator.repair_revision(revision, &*shown).await?;
+                operator.repair_revision(revision, &*progress).await?;
                 operator.remember(&cluster_state, Some(&revision.bytes)).await;
-                operator.update_resources(&revision.spec, &revision.spec, &*shown).await?;
+                operator.update_resources(&revision.spec, &revision.spec, &*progress).await?;
             }
             if let Some(address) = &evicted {
-                operator.evict(&revision.spec, address, &*shown).await?;
+                operator.evict(&revision.spec, address, &*progress).await?;
             }
             if self.allow_outage && planned.may_end_services() {
                 operator.allow_ending_services(&revision.spec).await?;
             }
             if self.allow_outage && revision.spec.manager_group().is_some_and(|group| group.count == 1) {
-                operator.carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
+                operator.carry_out_outage(&revision.spec, self.time_limit(&revision.spec), &*progress).await?;
             }
             if self.no_follow {
                 return Ok(Arc::clone(&revision.spec));
             }
             match self.watch {
-                true => self.follow_commits(&operator, &revision.spec, &shown).await,
+                true => self.follow_commits(&operator, &revision.spec, &progress).await,
                 false => {
-                    operator.follow(&revision.spec, self.time_limit(&revision.spec), &*shown).await?;
-                    operator.prune_hosts(&|line| shown.step(line)).await?;
+                    operator.follow(&revision.spec, self.time_limit(&revision.spec), &*progress).await?;
+                    operator.prune_hosts(&|line| progress.step(line)).await?;
                     Ok(Arc::clone(&revision.spec))
                 }
             }
@@ -483,12 +483,12 @@ impl Apply {
         let converged = tokio::select! {
             converged = host_while(&mut hosted, &operator, work) => converged,
             () = interrupt::received() => {
-                shown.finish();
+                progress.finish();
                 hosted.stop().await;
                 return Err(interrupt::failure());
             }
         };
-        shown.finish();
+        progress.finish();
         let spec = match converged {
             Ok(spec) => spec,
             Err(error) => {
@@ -537,16 +537,16 @@ impl Apply {
         &self,
         operator: &Operator,
         spec: &Arc<Spec>,
-        shown: &ProgressLine,
+        progress: &ProgressLine,
     ) -> Result<Arc<Spec>, OperatorError> {
         let mut spec = Arc::clone(spec);
         loop {
-            let error = match operator.follow(&spec, self.time_limit(&spec), shown).await {
+            let error = match operator.follow(&spec, self.time_limit(&spec), progress).await {
                 Ok(_) => return Ok(spec),
                 Err(error) if error.code == kit_system::codes::DESTROYED => return Err(error),
                 Err(error) => error,
             };
-            shown.step(&format!("{}; --watch continues", error.in_one_line()));
+            progress.step(&format!("{}; --watch continues", error.in_one_line()));
             tokio::time::sleep(RETRY_INTERVAL).await;
             if let Ok((_, graph)) = operator.committed_graph().await
                 && let Ok(committed) = Revision::of(&graph)
@@ -563,16 +563,16 @@ impl Apply {
         operator: &Operator,
         revision: &Revision,
         restarts: bool,
-        shown: &ProgressLine,
+        progress: &ProgressLine,
     ) -> Result<Option<Operator>, OperatorError> {
         let started =
-            bootstrap_or_restart(operator, revision, restarts, self.time_limit(&revision.spec), shown).await?;
+            bootstrap_or_restart(operator, revision, restarts, self.time_limit(&revision.spec), progress).await?;
         // Docker does not answer for some seconds while the second manager joins.
         for _ in 0..CONNECT_ATTEMPTS {
             match operator.connect().await {
                 Ok(Some(manager)) => return Ok(Some(manager)),
                 Ok(None) => {}
-                Err(error) => shown.waits_for(&error.in_one_line()),
+                Err(error) => progress.waits_for(&error.in_one_line()),
             }
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
@@ -580,7 +580,7 @@ impl Apply {
             return Ok(None);
         }
         // The Swarm has the revision of an earlier command.
-        shown.step("the Swarm is initialized, and its managers create the other machines");
+        progress.step("the Swarm is initialized, and its managers create the other machines");
         Err(operator.needs_a_manager(&revision.spec).await)
     }
 
@@ -589,7 +589,7 @@ impl Apply {
         &self,
         operator: &Operator,
         revision: &Revision,
-        shown: &ProgressLine,
+        progress: &ProgressLine,
         begun: Instant,
         console: &mut Console,
     ) -> Result<Exit, Failure> {
@@ -599,7 +599,7 @@ impl Apply {
                 operator.check_managers_have_revision(revision).await?;
                 return Ok(format!("cluster {cluster} is running, and its managers create the other machines"));
             }
-            operator.wait_through_provider(revision, self.time_limit(&revision.spec), shown).await?;
+            operator.wait_through_provider(revision, self.time_limit(&revision.spec), progress).await?;
             // This machine cannot read the Swarm, so the message names no revision.
             Ok(format!(
                 "the managers of cluster {cluster} are ready and its machines are running ({:.1} s)\nWorkers and services may \
@@ -611,7 +611,7 @@ impl Apply {
             result = follows => result,
             () = interrupt::received() => Err(interrupt::failure()),
         };
-        shown.finish();
+        progress.finish();
         let message = format!("{}\nThis computer cannot log in to a manager; `kitc status` shows why", result?);
         self.print_result(&message, begun, console)?;
         Ok(Exit::Success)
@@ -748,18 +748,18 @@ async fn bootstrap_or_restart(
     revision: &Revision,
     restarts: bool,
     timeout: Duration,
-    shown: &ProgressLine,
+    progress: &ProgressLine,
 ) -> Result<Bootstrapped, OperatorError> {
-    let bootstrapped = operator.bootstrap(revision, timeout, shown).await?;
+    let bootstrapped = operator.bootstrap(revision, timeout, progress).await?;
     if restarts {
-        operator.restart(&revision.spec, shown).await?;
+        operator.restart(&revision.spec, progress).await?;
     }
     Ok(bootstrapped)
 }
 
-async fn update_iam_policy(operator: &Operator, revision: &Revision, shown: &ProgressLine) {
+async fn update_iam_policy(operator: &Operator, revision: &Revision, progress: &ProgressLine) {
     if let Some(line) = notices::update_iam_policy(operator, &revision.spec).await {
-        shown.step(&line);
+        progress.step(&line);
     }
 }
 

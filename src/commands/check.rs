@@ -138,8 +138,8 @@ impl Check {
 
     /// Repeats the check with the given parameters. Missing parameters are not an error here.
     fn check_with_inputs(&self, root: SourceId, findings: &mut Findings) {
-        let (inputs, wrong) = self.input_args.read(&mut findings.sources);
-        findings.diagnostics.extend(wrong);
+        let (inputs, input_errors) = self.input_args.read(&mut findings.sources);
+        findings.diagnostics.extend(input_errors);
         let found = kit_compiler::check_with(&mut findings.sources, root, &inputs);
         let known = findings.diagnostics.len();
         let is_new = |one: &Diagnostic, before: &[Diagnostic]| !before.contains(one);

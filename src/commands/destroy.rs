@@ -55,9 +55,9 @@ impl Destroy {
         let planned = operator.plan_destruction(spec, &volumes).await?;
         write(name, &planned, &operator, console)?;
         confirm::confirm_by_name(console, &format!("Destroy {}?", printable(name)), name, self.yes.as_deref())?;
-        let shown = ProgressLine::new();
-        let destroyed = interrupt::or_fail(operator.destroy(spec, &volumes, &shown)).await;
-        shown.finish();
+        let progress = ProgressLine::new();
+        let destroyed = interrupt::or_fail(operator.destroy(spec, &volumes, &progress)).await;
+        progress.finish();
         let destroyed = destroyed??;
         let summary = format!(
             "{} is destroyed: {} machines terminated, {} volumes deleted, {} kept",

@@ -69,25 +69,25 @@ fn page(subject: &str, console: &mut Console) -> Result<Exit, Failure> {
         writeln!(console.out(), "{}\n\nAll invariants also assume:\n\n{common}", section.trim_end())?;
         return Ok(Exit::Success);
     }
-    let shown = printable(subject);
+    let subject_text = printable(subject);
     if subject.strip_prefix(['I', 'i']).is_some_and(|number| number.parse::<u32>().is_ok()) {
         let names: Vec<&str> = guarantees::sections().filter_map(|section| section.split(':').next()).collect();
-        let failure = Failure::new(codes::NOTHING_TO_EXPLAIN, format!("unknown invariant {shown}"));
+        let failure = Failure::new(codes::NOTHING_TO_EXPLAIN, format!("unknown invariant {subject_text}"));
         return Err(failure.with_help(format!("the invariants are {}", names.join(", "))));
     }
     let digits = subject.chars().all(|character| character.is_ascii_digit());
     let is_code = digits || subject.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("KIT"));
     Err(if is_code {
-        Failure::new(codes::NOTHING_TO_EXPLAIN, format!("unknown code {shown}"))
+        Failure::new(codes::NOTHING_TO_EXPLAIN, format!("unknown code {subject_text}"))
             .with_help("`kitc explain` lists all codes")
     } else {
-        Failure::new(codes::NOTHING_TO_EXPLAIN, format!("{shown} is not a code"))
-            .with_help(format!("if it is an address, add its file: kitc explain {shown} FILE"))
+        Failure::new(codes::NOTHING_TO_EXPLAIN, format!("{subject_text} is not a code"))
+            .with_help(format!("if it is an address, add its file: kitc explain {subject_text} FILE"))
     })
 }
 
 fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Failure> {
-    let (graph, asked) = input.offline_graph(console)?;
+    let (graph, origins) = input.offline_graph(console)?;
     let mut found = graph.explain(address);
     found.extend(of_the_group(&graph, address, &found));
     if found.is_empty() {
@@ -111,7 +111,7 @@ fn values(address: &str, input: Input, console: &mut Console) -> Result<Exit, Fa
             ));
     }
     let lines: Vec<(String, String)> =
-        found.iter().map(|one| (format!("{} = {}", one.address, shown(&one.value)), why(one, &asked))).collect();
+        found.iter().map(|one| (format!("{} = {}", one.address, shown(&one.value)), why(one, &origins))).collect();
     let width = lines.iter().map(|(value, _)| value.chars().count()).filter(|width| *width <= MAX_ALIGNED).max();
     for (value, why) in lines {
         let width = width.unwrap_or(0);
@@ -212,7 +212,7 @@ fn shown(value: &Value) -> String {
     serde_json::to_string(value).unwrap_or_default()
 }
 
-fn why(explained: &Explained, asked: &BTreeMap<String, AnswerOrigin>) -> String {
+fn why(explained: &Explained, origins: &BTreeMap<String, AnswerOrigin>) -> String {
     let Some(origin) = &explained.origin else { return String::new() };
     let location = format!("{}:{}:{}", origin.file, origin.line, origin.column);
     match &origin.kind {
@@ -221,9 +221,9 @@ fn why(explained: &Explained, asked: &BTreeMap<String, AnswerOrigin>) -> String 
         OriginKind::Default => format!("default at {location}"),
         OriginKind::Param(name) => format!("parameter {name}, set by {location}"),
         OriginKind::Lookup(key) => {
-            let answered = asked.get(key).map_or_else(String::new, |asked| match &asked.at {
-                Some(at) => format!(", answered by {} at {at}", asked.by),
-                None => format!(", answered by {}", asked.by),
+            let answered = origins.get(key).map_or_else(String::new, |origins| match &origins.at {
+                Some(at) => format!(", answered by {} at {at}", origins.by),
+                None => format!(", answered by {}", origins.by),
             });
             format!("data source meta.{key} at {location}{answered}")
         }

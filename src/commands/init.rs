@@ -111,11 +111,14 @@ impl Init {
             return Ok(Exit::Success);
         }
         files::write_new(&self.file, text.as_bytes())?;
-        let shown = files::display_path(&self.file);
-        let given: String =
+        let file_name = files::display_path(&self.file);
+        let options: String =
             required_parameters(&findings.sources, root).iter().map(|name| format!(" --set {name}=…")).collect();
-        let file = shlex::try_quote(&shown).map_or_else(|_| shown.clone(), |quoted| quoted.into_owned());
-        writeln!(console.out(), "created {shown}. Next steps:\n  kitc check {file}\n  kitc simulate {file}{given}")?;
+        let file = shlex::try_quote(&file_name).map_or_else(|_| file_name.clone(), |quoted| quoted.into_owned());
+        writeln!(
+            console.out(),
+            "created {file_name}. Next steps:\n  kitc check {file}\n  kitc simulate {file}{options}"
+        )?;
         Ok(Exit::Success)
     }
 

@@ -152,7 +152,7 @@ impl Metadata {
 impl Cat {
     fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let mut question = query::Question::new(&self.path, self.of.file.as_deref(), &self.of.input_args, console)?;
-        let (value, asked) = question.answered(default_state_directory(), console)?;
+        let (value, origin) = question.answered(default_state_directory(), console)?;
         let out = console.out();
         match (self.of.format, &value) {
             // Print strings without quotes, but escape control characters.
@@ -161,7 +161,7 @@ impl Cat {
             (Format::Human, kit_graph::Value::Null) => writeln!(out, "none")?,
             (Format::Human, value) => writeln!(out, "{}", printable(&json(value)))?,
             (Format::Json, value) => {
-                let (by, at) = asked.map_or((None, None), |asked| (Some(asked.by), asked.at));
+                let (by, at) = origin.map_or((None, None), |origin| (Some(origin.by), origin.at));
                 let entry = serde_json::json!({
                     "path": self.path,
                     "value": value,
@@ -179,20 +179,20 @@ impl Set {
     async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
         let mut cluster = None;
         let mut changes = Vec::with_capacity(self.values.len());
-        let mut wrong = false;
+        let mut has_error = false;
         for assignment in &self.values {
             let (name, value) = assignment.split_once('=').unwrap_or((assignment, ""));
             if let Some(file) = &self.file {
                 // Report the errors of all values in one run.
                 match query::checked_value(assignment, file, &self.input_args, console) {
                     Ok(named) => cluster = Some(named),
-                    Err(Failure::Reported) => wrong = true,
+                    Err(Failure::Reported) => has_error = true,
                     Err(other) => return Err(other),
                 }
             }
             changes.push((name.to_owned(), Some(value.to_owned())));
         }
-        if wrong {
+        if has_error {
             return Err(Failure::Reported);
         }
         change(&self.cluster_args, cluster, &changes, console).await
@@ -218,8 +218,8 @@ async fn change(
     let now = store.change(changes).await?;
     let out = console.out();
     for (name, _) in changes {
-        let shown = |value: Option<&String>| value.map_or("none".to_owned(), |value| format!("{value:?}"));
-        let (old, new) = (shown(before.values.get(name)), shown(now.values.get(name)));
+        let describe = |value: Option<&String>| value.map_or("none".to_owned(), |value| format!("{value:?}"));
+        let (old, new) = (describe(before.values.get(name)), describe(now.values.get(name)));
         if old == new {
             writeln!(out, "{name} is unchanged: {}", printable(&new))?;
         } else {

@@ -63,8 +63,8 @@ impl Plan {
                 Self::write_answers(&new_answers, console)?;
             }
             Format::Json => {
-                let shown = JsonPlan { plan: &plan, parameters: &compiled.parameters, new_answers: &new_answers };
-                serde_json::to_writer_pretty(&mut *console.out(), &shown).map_err(std::io::Error::from)?;
+                let document = JsonPlan { plan: &plan, parameters: &compiled.parameters, new_answers: &new_answers };
+                serde_json::to_writer_pretty(&mut *console.out(), &document).map_err(std::io::Error::from)?;
                 writeln!(console.out())?;
             }
         }

@@ -66,9 +66,9 @@ impl Recover {
         }
         let name = operator.connection.cluster();
         confirm::confirm(console, &format!("Recover the managers of {name}?"), self.yes)?;
-        let shown = ProgressLine::new();
-        let recovered = interrupt::or_fail(operator.recover(spec, &recovery, &shown)).await;
-        shown.finish();
+        let progress = ProgressLine::new();
+        let recovered = interrupt::or_fail(operator.recover(spec, &recovery, &progress)).await;
+        progress.finish();
         let recovered = recovered??;
         self.cluster.remember(&desired_revision).await?;
         if recovered == Recovered::Runs {

@@ -44,9 +44,9 @@ impl Release {
             return Err(Failure::new(Code(kit_system::codes::PROVIDER_NOT_SERVED), why)
                 .with_help("`kitc pause` stops all changes and repairs"));
         }
-        let shown = ProgressLine::new();
+        let progress = ProgressLine::new();
         let confirm = |hosts: &[(kit_model::Address, std::net::IpAddr)], silent: &[String]| {
-            shown.finish();
+            progress.finish();
             writeln!(console.out(), "Release cluster {name}: remove Kit and its revisions; Docker and the Swarm stay")?;
             for (address, ip) in hosts {
                 writeln!(console.out(), "  - {:<16} {ip}", printable_line(address.as_str()))?;
@@ -58,8 +58,8 @@ impl Release {
             console.flush()
         };
         let directory = self.cluster_args.clusters().directory_of(&graph.cluster.name);
-        let released = kit_ssh::release_hosts(&graph, &directory, confirm, &|line| shown.step(line)).await;
-        shown.finish();
+        let released = kit_ssh::release_hosts(&graph, &directory, confirm, &|line| progress.step(line)).await;
+        progress.finish();
         released?;
         writeln!(console.out(), "cluster {name} is released; the program /usr/local/bin/kitc stays on its hosts")?;
         Ok(Exit::Success)

@@ -43,9 +43,9 @@ impl Rollback {
             .await
             .map_err(|error| instead_of_file(error.into(), self.to.as_deref()))?;
         let older = operator.stored_revision(&target).await?;
-        let kept = Committed::read(&older)?.parameters();
+        let former_parameters = Committed::read(&older)?.parameters();
         let planned = operator.dry_run(&older).await?;
-        plan::write(&planned, &kept, console)?;
+        plan::write(&planned, &former_parameters, console)?;
         plan::refused(&planned)?;
         if !self.allow_outage {
             planned.check_services()?;

@@ -189,7 +189,9 @@ impl clap::FromArgMatches for SimulateOrInject {
     fn from_arg_matches(matches: &clap::ArgMatches) -> Result<Self, clap::Error> {
         Ok(match matches.subcommand() {
             Some((name, _)) if let Some(option) = own_option(matches) => {
-                let why = format!("`kitc simulate {name}` acts on a running cluster, and takes no {option} of a simulation\n");
+                let why = format!(
+                    "`kitc simulate {name}` acts on a running cluster, and takes no {option} of a simulation\n"
+                );
                 return Err(clap::Error::raw(clap::error::ErrorKind::ArgumentConflict, why));
             }
             Some(_) => Self::Inject(Box::new(Sim::from_arg_matches(matches)?)),

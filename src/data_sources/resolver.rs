@@ -89,8 +89,8 @@ impl DataSourceResolver {
 
     /// Records that a snapshot contains these answers.
     pub(crate) fn answered_by<'k>(&mut self, keys: impl Iterator<Item = &'k String>, file: &str, at: Option<String>) {
-        let asked = AnswerOrigin { by: file.to_owned(), at };
-        self.origins.extend(keys.map(|key| (key.clone(), asked.clone())));
+        let origin = AnswerOrigin { by: file.to_owned(), at };
+        self.origins.extend(keys.map(|key| (key.clone(), origin.clone())));
     }
 
     /// Returns the origin of each answer.
@@ -130,8 +130,8 @@ impl DataSourceResolver {
         }
         let questions = open.iter().map(|(lookup, source)| (Arc::clone(source), question(lookup))).collect();
         let at = now_rfc3339();
-        for ((lookup, _), asked) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
-            match read(lookup, asked) {
+        for ((lookup, _), result) in open.iter().zip(query(questions, QUERY_TIMEOUT)) {
+            match read(lookup, result) {
                 Ok(answer) => {
                     self.note(lookup, &answer.by, Some(at.clone()));
                     answers.push((lookup.key.clone(), answer));
@@ -162,9 +162,9 @@ fn question(lookup: &Lookup) -> MetadataQuery {
 }
 
 /// Converts an answer for the compiler. A missing value is `none` if the declared type allows it, otherwise an error.
-fn read(lookup: &Lookup, asked: Result<MetadataAnswer, MetadataError>) -> Result<Answer, Box<Diagnostic>> {
+fn read(lookup: &Lookup, result: Result<MetadataAnswer, MetadataError>) -> Result<Answer, Box<Diagnostic>> {
     let failed = |why: String, help| Box::new(no_answer(lookup, format!("meta.{}: {why}", lookup.key), help));
-    match asked {
+    match result {
         Ok(MetadataAnswer { value: MetadataValue::Text(text), by }) => {
             Ok(Answer { value: ParamValue::Text(text), by, span: None, parts: None })
         }

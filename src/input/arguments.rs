@@ -108,13 +108,13 @@ impl InputArgs {
             match unreadable {
                 Some(unreadable) => found.push(unreadable),
                 None => {
-                    let mut wrong = parameters(&mut inputs, sources, path, source);
+                    let mut errors = parameters(&mut inputs, sources, path, source);
                     // The first errors of a generated file are enough.
-                    wrong.truncate(MAX_DIAGNOSTICS);
-                    if !wrong.is_empty() {
+                    errors.truncate(MAX_DIAGNOSTICS);
+                    if !errors.is_empty() {
                         // The file may contain secrets, so diagnostics must not quote it.
                         sources.hide_all(source);
-                        found.extend(wrong);
+                        found.extend(errors);
                     }
                 }
             }
@@ -130,7 +130,7 @@ impl InputArgs {
             }
         }
         for assignment in &self.set {
-            found.extend(inputs.set(sources, assignment).err().map(|wrong| *wrong));
+            found.extend(inputs.set(sources, assignment).err().map(|errors| *errors));
         }
         found.extend(secrets::read(&self.secret, &mut inputs, sources));
         if let Some(path) = &self.metadata {
@@ -189,7 +189,7 @@ fn parameters(inputs: &mut Inputs, sources: &mut Sources, path: &Path, source: S
 }
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    parse_duration_ms(text).map(Duration::from_millis).map_err(|wrong| wrong.to_string())
+    parse_duration_ms(text).map(Duration::from_millis).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

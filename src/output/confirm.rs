@@ -28,14 +28,14 @@ pub(crate) fn confirm(console: &mut Console, question: &str, yes: bool) -> Resul
     if answer.trim() == "yes" { Ok(()) } else { Err(refused("not confirmed; nothing was changed")) }
 }
 
-/// Prompts for the cluster's name unless `given` contains it. Fails if the answer is another name.
+/// Prompts for the cluster's name unless `confirmed_name` contains it. Fails if the answer is another name.
 pub(crate) fn confirm_by_name(
     console: &mut Console,
     question: &str,
     name: &str,
-    given: Option<&str>,
+    confirmed_name: Option<&str>,
 ) -> Result<(), Failure> {
-    if given == Some(name) {
+    if confirmed_name == Some(name) {
         return Ok(());
     }
     console.flush()?;

@@ -16,11 +16,11 @@ pub(crate) fn printable(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unprintable) {
         return Cow::Borrowed(text);
     }
-    let mut shown = String::with_capacity(text.len() + 16);
+    let mut escaped = String::with_capacity(text.len() + 16);
     for character in text.chars() {
-        if is_unprintable(character) { shown.extend(character.escape_unicode()) } else { shown.push(character) }
+        if is_unprintable(character) { escaped.extend(character.escape_unicode()) } else { escaped.push(character) }
     }
-    Cow::Owned(shown)
+    Cow::Owned(escaped)
 }
 
 /// Escapes unprintable characters and line breaks: text after a line break could look like a message of kitc.
@@ -37,18 +37,18 @@ pub(crate) fn same_length_printable(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unprintable) {
         return Cow::Borrowed(text);
     }
-    let mut shown = String::with_capacity(text.len());
+    let mut escaped = String::with_capacity(text.len());
     let mut characters = text.chars().peekable();
     while let Some(character) = characters.next() {
         let ends_line = character == '\r' && characters.peek() == Some(&'\n');
-        shown.push(match character.len_utf8() {
+        escaped.push(match character.len_utf8() {
             _ if ends_line || !is_unprintable(character) => character,
             1 => '?',
             2 => '¿',
             _ => char::REPLACEMENT_CHARACTER,
         });
     }
-    Cow::Owned(shown)
+    Cow::Owned(escaped)
 }
 
 #[cfg(test)]

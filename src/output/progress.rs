@@ -14,8 +14,8 @@ static SHOWN: Mutex<Option<ProgressBar>> = Mutex::new(None);
 
 /// Writes to standard error while the progress line is hidden.
 pub(crate) fn suspended<T>(write: impl FnOnce() -> T) -> T {
-    let shown = SHOWN.lock().unwrap_or_else(PoisonError::into_inner).clone();
-    match shown {
+    let current_line = SHOWN.lock().unwrap_or_else(PoisonError::into_inner).clone();
+    match current_line {
         Some(bar) => bar.suspend(write),
         None => write(),
     }

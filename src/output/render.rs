@@ -140,12 +140,12 @@ struct Text<'a> {
 
 impl<'a> Text<'a> {
     fn new(source: &'a Source) -> Text<'a> {
-        let mut shown = same_length_printable(&source.text);
+        let mut printable_text = same_length_printable(&source.text);
         // A position may be the end of the file, so the text needs a newline there.
-        if !shown.is_empty() && !shown.ends_with('\n') {
-            shown.to_mut().push('\n');
+        if !printable_text.is_empty() && !printable_text.ends_with('\n') {
+            printable_text.to_mut().push('\n');
         }
-        Text { source, name: printable(&source.name), shown }
+        Text { source, name: printable(&source.name), shown: printable_text }
     }
 
     /// Returns start and end of the line at an offset, without the line end.

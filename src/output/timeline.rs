@@ -97,16 +97,16 @@ impl<'a> Page<'a> {
                 None if run.violation.is_none() => writeln!(out, "{address} was removed before it recovered.")?,
                 None => writeln!(out, "{address} has not recovered.")?,
                 Some(whole_ms) => {
-                    let kept: Vec<&str> = [
+                    let options: Vec<&str> = [
                         (recovery.same_ip, "the same IP"),
                         (recovery.same_volume, "the same volume"),
                         (recovery.same_node, "the same node"),
                     ]
                     .into_iter()
-                    .filter_map(|(kept, what)| kept.then_some(what))
+                    .filter_map(|(options, what)| options.then_some(what))
                     .collect();
                     let machine = if recovery.other_machine { "a new machine" } else { "its old machine" };
-                    let with = if kept.is_empty() { String::new() } else { format!(" with {}", kept.join(", ")) };
+                    let with = if options.is_empty() { String::new() } else { format!(" with {}", options.join(", ")) };
                     writeln!(
                         out,
                         "{address} recovered in {}: {machine}{with}.",
@@ -150,11 +150,11 @@ impl<'a> Page<'a> {
                 writeln!(out, "`kitc explain {}` describes it.", violation.invariant)?;
             }
             None => {
-                let made = run.ended_ms.saturating_sub(run.faults_over_ms);
+                let recovery_ms = run.ended_ms.saturating_sub(run.faults_over_ms);
                 let after = if run.faults.is_empty() {
                     format!("Converged in {}", span(run.ready_ms.unwrap_or(run.ended_ms)))
                 } else {
-                    format!("Converged {} after the last fault", span(made))
+                    format!("Converged {} after the last fault", span(recovery_ms))
                 };
                 writeln!(
                     out,

@@ -177,8 +177,8 @@ impl Graph {
 
     /// Records the parameters used for compiling.
     #[must_use]
-    pub fn with_parameters(mut self, given: Properties) -> Self {
-        self.lookups.insert(PARAMETERS.to_owned(), Value::Map(given));
+    pub fn with_parameters(mut self, parameters: Properties) -> Self {
+        self.lookups.insert(PARAMETERS.to_owned(), Value::Map(parameters));
         self.sealed()
     }
 

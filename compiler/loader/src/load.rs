@@ -228,11 +228,11 @@ impl<'a> Loader<'a> {
 
     /// Adds a source and schedules its own modules. If it is not valid text, reports that and returns `None`.
     fn add(&mut self, name: String, bytes: &[u8], base: Base) -> Option<SourceId> {
-        let (text, wrong) = kit_lang::decode(bytes, self.sources.next_id());
+        let (text, decode_error) = kit_lang::decode(bytes, self.sources.next_id());
         self.bytes += text.len();
         let source = self.sources.add(name, text);
-        if let Some(wrong) = wrong {
-            self.found.push(wrong);
+        if let Some(decode_error) = decode_error {
+            self.found.push(decode_error);
             return None;
         }
         self.open.push_back(Open { source, base });

@@ -174,10 +174,10 @@ impl Checker<'_> {
                 (Ty::Error, self.secret_used(module, base, span, COMPUTED))
             }
             other => {
-                let shown = self.program.show(&widen(&other));
+                let type_name = self.program.show(&widen(&other));
                 let span = self.program.expr_span(module, base);
                 self.mark_error(module, base);
-                self.report.push(|_| diagnostics::not_indexable(span, &shown));
+                self.report.push(|_| diagnostics::not_indexable(span, &type_name));
                 (Ty::Error, Ty::Error)
             }
         };

@@ -4,8 +4,7 @@ use std::rc::Rc;
 
 use super::{Checker, ValueContext};
 use crate::diagnostics;
-use crate::hir::Target;
-use crate::hir::{DefRef, Expr, ExprId, ForItem, Item, NameUse, TextSpan};
+use crate::hir::{DefRef, Expr, ExprId, ForItem, Item, NameUse, Target, TextSpan};
 use crate::names::{Name, own};
 use crate::types::{FieldTy, MAX_TYPE_PARTS, RecordTy, Ty, general, widen};
 
@@ -125,7 +124,7 @@ impl Checker<'_> {
                 {
                     return;
                 }
-                let (shown, built_in): (String, &[&str]) = match owner {
+                let (owner_name, built_in): (String, &[&str]) = match owner {
                     Owner::Record => ("the record".to_owned(), &[]),
                     Owner::Config(def) => (format!("`{}`", program.path_of(def)), &[]),
                     Owner::Group { role, .. } => {
@@ -135,7 +134,7 @@ impl Checker<'_> {
                 let fields = record.fields.iter().filter(|field| !field.is_runtime);
                 let known = built_in.iter().copied().chain(fields.map(|field| program.names.text(field.name)));
                 let help = self.right_owner(owner, name);
-                self.report.push(|names| diagnostics::unknown_field(names, at, &shown, text, known, help));
+                self.report.push(|names| diagnostics::unknown_field(names, at, &owner_name, text, known, help));
             }
         }
     }

@@ -6,13 +6,12 @@ use std::rc::Rc;
 use kit_lang::{Code, Diagnostic, Span};
 
 use super::Evaluator;
-use crate::codes;
-use crate::diagnostics;
 use crate::hir::{DefKind, DefRef, Program};
 use crate::json_spans::{self, JsonSpans};
 use crate::report::DiagnosticExt as _;
 use crate::types::{FieldTy, Lit, RecordTy, Ty};
 use crate::value::{Data, OriginKind, ResourceConfig, Value, ValueMap, show_value};
+use crate::{codes, diagnostics};
 
 /// Codes and place of errors in a converted value.
 #[derive(Debug, Clone)]
@@ -171,12 +170,12 @@ impl Evaluator<'_> {
 
     /// Returns the record with all fields of its type, in their order.
     fn coerce_record(&mut self, value: Value, record: &RecordTy, site: &ErrorSite) -> Value {
-        let Data::Record(given) = &value.data else { return value };
+        let Data::Record(entries) = &value.data else { return value };
         let program = self.program;
         let mut fields = Vec::with_capacity(record.fields.len());
         let mut missing = Vec::new();
         for field in &record.fields {
-            let found = given.iter().find(|(name, _)| *name == field.name).map(|(_, value)| value.clone());
+            let found = entries.iter().find(|(name, _)| *name == field.name).map(|(_, value)| value.clone());
             let coerced = match (found, field.default) {
                 (Some(found), _) => {
                     let name = program.names.text(field.name);
@@ -204,13 +203,13 @@ impl Evaluator<'_> {
 
     /// Converts a record to a resource configuration.
     fn coerce_config(&mut self, value: Value, def: DefRef) -> Value {
-        let Data::Record(given) = &value.data else { return value };
+        let Data::Record(entries) = &value.data else { return value };
         let schema = self.program.schema(def);
         // An unknown field is probably a missing one with a wrong name.
-        let is_unknown = given.iter().any(|(name, _)| schema.position(*name).is_none());
+        let is_unknown = entries.iter().any(|(name, _)| schema.position(*name).is_none());
         let missing = if is_unknown { Data::Error } else { Data::Missing };
         let mut fields = vec![Value::new(missing, value.origin); schema.fields.len()];
-        for (name, found) in given.iter() {
+        for (name, found) in entries.iter() {
             let Some(position) = schema.position(*name) else { continue };
             fields[position] = match self.program.component(def) {
                 Some(_) => found.clone(),

@@ -39,21 +39,21 @@ impl Evaluator<'_> {
                 if let Some(index) = program.instance_index(def.module) {
                     return self.instance_param(index, def);
                 }
-                if let Some(given) = self.given_by_test.get(&def.index).copied().filter(|_| def.module == 0) {
-                    return self.param_of_test(def, given);
+                if let Some(test_value) = self.given_by_test.get(&def.index).copied().filter(|_| def.module == 0) {
+                    return self.param_of_test(def, test_value);
                 }
-                if let Some(given) = self.params.get(&def.index).filter(|_| def.module == 0) {
+                if let Some(test_value) = self.params.get(&def.index).filter(|_| def.module == 0) {
                     // Values of a parameter file have origins of their own.
-                    let is_written = matches!(given.value, InputValue::Written(..));
+                    let is_written = matches!(test_value.value, InputValue::Written(..));
                     let site = ErrorSite {
                         mismatch: codes::PARAM_TYPE,
                         refinement: codes::PARAM_REFINED,
-                        span: (!is_written).then_some(given.span),
-                        parts: given.parts.clone(),
+                        span: (!is_written).then_some(test_value.span),
+                        parts: test_value.parts.clone(),
                         declared: Some(program.def_span(def)),
                     };
                     let name = program.names.text(program.def(def).name);
-                    let value = match &given.value {
+                    let value = match &test_value.value {
                         InputValue::Known(value) => value.clone(),
                         InputValue::Written(module, value) => {
                             let origin = Origin { kind: OriginKind::Param, module: 0, index: def.index };
@@ -93,11 +93,11 @@ impl Evaluator<'_> {
                     }
                     None => {
                         let name = program.names.text(program.def(def).name);
-                        let (span, shown) = (program.def_span(def), program.show(ty));
+                        let (span, type_name) = (program.def_span(def), program.show(ty));
                         self.report.push(|_| {
                             let help = match program.strip(ty) {
                                 Ty::Secret(_) => format!("use --secret {name}=@FILE"),
-                                _ => format!("use --set {name}=… ({shown}), or --params FILE"),
+                                _ => format!("use --set {name}=… ({type_name}), or --params FILE"),
                             };
                             Diagnostic::error(codes::PARAM_MISSING, span, format!("missing parameter `{name}`"))
                                 .with_help(help)
@@ -189,16 +189,16 @@ impl Evaluator<'_> {
         let span = site.span.unwrap_or_else(|| self.origin_span(value.origin));
         let condition = self.program.span(refinement.module, refinement.span);
         let is_own = !self.program.module(refinement.module).is_std;
-        let shown = show_value(self.program, &value);
+        let value_text = show_value(self.program, &value);
         let Origin { kind, module, index } = value.origin;
         let is_computed =
             kind == OriginKind::Expr && matches!(self.program.expr(module, ExprId(index)), Expr::Binary { .. });
         self.report.push(|_| {
             let text = match subject {
-                "" if is_computed => format!("the result of this calculation is {shown}: {message}"),
-                "" if message.contains(&shown) => message.to_string(),
-                "" => format!("{shown}: {message}"),
-                subject => format!("`{subject}` is {shown}: {message}"),
+                "" if is_computed => format!("the result of this calculation is {value_text}: {message}"),
+                "" if message.contains(&value_text) => message.to_string(),
+                "" => format!("{value_text}: {message}"),
+                subject => format!("`{subject}` is {value_text}: {message}"),
             };
             Diagnostic::error(site.refinement, span, text)
                 .maybe_label(is_own.then(|| (condition, "condition".to_owned())))

@@ -172,11 +172,11 @@ impl Evaluator<'_> {
         let name = program.def(def).name;
         let is_unused = instance.is_unused;
         let position = program.schema(instance.config.def).position(name);
-        let given = position.and_then(|position| instance.config.fields.get(position)).cloned();
+        let argument = position.and_then(|position| instance.config.fields.get(position)).cloned();
         let site = ErrorSite::default();
-        let given = given.filter(|given| !matches!(given.data, Data::Missing));
-        let value = match (given, default) {
-            (Some(given), _) => self.coerce(given, ty, &site),
+        let argument = argument.filter(|argument| !matches!(argument.data, Data::Missing));
+        let value = match (argument, default) {
+            (Some(argument), _) => self.coerce(argument, ty, &site),
             (None, Some(default)) => {
                 let value = self.eval(def.module, *default);
                 let value = self.coerce(value, ty, &site);

@@ -5,14 +5,13 @@ use std::fmt::Write as _;
 use kit_lang::{Diagnostic, Span};
 
 use super::{ErrorSite, Evaluator};
-use crate::codes;
-use crate::convert;
 use crate::disclosure::{is_local, is_sent, refused};
 use crate::hir::{Expr, ExprId, MetaKind, MetaPath};
 use crate::inputs::{Answer, ParamValue};
 use crate::report::DiagnosticExt as _;
 use crate::types::Ty;
 use crate::value::{Data, Origin, OriginKind, RuntimeValue, Unknown, Value};
+use crate::{codes, convert};
 
 /// A query of a data source.
 #[derive(Debug, Clone)]
@@ -41,10 +40,10 @@ impl Evaluator<'_> {
         };
         let mut key = program.meta_name(path);
         let is_of_pages = key.split('.').next() == Some(PAGES);
-        let mut given: Vec<(String, kit_graph::Value)> = Vec::new();
+        let mut argument_values: Vec<(String, kit_graph::Value)> = Vec::new();
         if let Some(params) = params {
             let args = args.unwrap_or_default();
-            let mut shown: Vec<String> = Vec::new();
+            let mut argument_texts: Vec<String> = Vec::new();
             for (index, param) in params.iter().enumerate() {
                 let default = param.default.map(|default| {
                     let at = crate::hir::ExprRef { module: path.module, expr: default };
@@ -71,11 +70,11 @@ impl Evaluator<'_> {
                 let lowered = convert::to_graph(program, &value, &|resource| self.address(resource));
                 if !is_default {
                     let text = key_text(&lowered, is_of_pages);
-                    shown.push(if param.default.is_some() { format!("{name} = {text}") } else { text });
+                    argument_texts.push(if param.default.is_some() { format!("{name} = {text}") } else { text });
                 }
-                given.push((name, lowered));
+                argument_values.push((name, lowered));
             }
-            let _ = write!(key, "({})", shown.join(", "));
+            let _ = write!(key, "({})", argument_texts.join(", "));
         }
         let origin = Origin { kind: OriginKind::Lookup, ..origin };
         let answer = self.answers.and_then(|answers| answers.get(&key));
@@ -97,7 +96,7 @@ impl Evaluator<'_> {
         let span = program.expr_span(module, expr);
         self.lookups.entry(key.clone()).or_insert_with(|| PendingLookup {
             path: path.clone(),
-            args: given,
+            args: argument_values,
             span,
             answered: value.is_some(),
             data,
@@ -158,14 +157,14 @@ impl Evaluator<'_> {
             Ok(value) => return value,
             Err(problems) => problems,
         };
-        let asked = program.expr_span(module, expr);
+        let query_span = program.expr_span(module, expr);
         let declared = program.span(path.module, entry.span);
-        let shown = program.show(ty);
+        let type_name = program.show(ty);
         let subject = format!("meta.{key}");
-        let at = answer.span.unwrap_or(asked);
+        let at = answer.span.unwrap_or(query_span);
         let found = if matches!(program.strip(ty), Ty::Secret(_)) {
             // A secret is not shown.
-            vec![Diagnostic::error(codes::METADATA_TYPE, at, format!("`{subject}`: expected {shown}"))]
+            vec![Diagnostic::error(codes::METADATA_TYPE, at, format!("`{subject}`: expected {type_name}"))]
         } else {
             problems.into_diagnostics(codes::METADATA_TYPE, answer.parts.as_ref(), at, &subject)
         };
@@ -177,7 +176,7 @@ impl Evaluator<'_> {
             self.report.push(|_| {
                 found
                     .with_label(declared, "declared here")
-                    .maybe_label((at != asked).then(|| (asked, "used here".to_owned())))
+                    .maybe_label((at != query_span).then(|| (query_span, "used here".to_owned())))
             });
         }
         Value::new(Data::Error, origin)
@@ -199,8 +198,8 @@ fn key_text(value: &kit_graph::Value, is_of_pages: bool) -> String {
     {
         let digest = kit_graph::sha256_hex(rest.as_bytes());
         let digits = digest.rsplit(':').next().unwrap_or_default();
-        let shown = format!("{page}?…{}", &digits[..DIGITS.min(digits.len())]);
-        return key_text(&kit_graph::Value::String(shown), false);
+        let short_url = format!("{page}?…{}", &digits[..DIGITS.min(digits.len())]);
+        return key_text(&kit_graph::Value::String(short_url), false);
     }
     serde_json::to_string(value).unwrap_or_default()
 }

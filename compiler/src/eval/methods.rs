@@ -75,12 +75,12 @@ impl Evaluator<'_> {
         // Methods have at most two arguments.
         let first = args.first().map(|arg| self.eval(module, *arg));
         let second = args.get(1).map(|arg| self.eval(module, *arg));
-        for (given, at) in [(&first, args.first()), (&second, args.get(1))] {
-            if let (Some(given), Some(at)) = (given, at)
-                && (given.is_unresolved() || matches!(given.data, Data::Runtime(_)))
+        for (operand, at) in [(&first, args.first()), (&second, args.get(1))] {
+            if let (Some(operand), Some(at)) = (operand, at)
+                && (operand.is_unresolved() || matches!(operand.data, Data::Runtime(_)))
             {
-                let given = given.clone();
-                return self.undecided(module, *at, given, origin);
+                let operand = operand.clone();
+                return self.undecided(module, *at, operand, origin);
             }
         }
         let text = self.program.names.text(name);
@@ -196,13 +196,13 @@ fn apply(
             if value.first_unresolved().is_some() || value.has_runtime_value() {
                 return Err(Failure::NotApplicable);
             }
-            let mut kept: Vec<Value> = Vec::new();
+            let mut unique: Vec<Value> = Vec::new();
             for item in items.iter() {
-                if !kept.contains(item) {
-                    kept.push(item.clone());
+                if !unique.contains(item) {
+                    unique.push(item.clone());
                 }
             }
-            Data::List(Rc::new(kept))
+            Data::List(Rc::new(unique))
         }
         (Data::List(items), "join", Some(Data::Str(separator))) => {
             let mut text = String::new();

@@ -77,8 +77,8 @@ impl Evaluator<'_> {
         let origin = value.origin;
         let outer = std::mem::take(self.report);
         let checked = self.coerce(value, inner, &ErrorSite::default());
-        let wrong: Report = std::mem::replace(self.report, outer);
-        if !wrong.has_errors() && !matches!(checked.data, Data::Error) {
+        let inner_report: Report = std::mem::replace(self.report, outer);
+        if !inner_report.has_errors() && !matches!(checked.data, Data::Error) {
             let mut text = String::new();
             if write_scalar(&checked.data, &mut text) {
                 // A command that fails in a pipe gives an empty text, or only a line break.

@@ -86,13 +86,13 @@ impl Index {
     #[must_use]
     pub fn named(&self, symbol: &SymbolId) -> Named {
         let program = &self.program;
-        let shown = |ty: &Ty| program.show(&general(ty));
+        let type_name = |ty: &Ty| program.show(&general(ty));
         let (kind, path, ty, is_std) = match &symbol.0 {
             Target::Def(def) => {
                 let path = program.path_of(*def);
                 // Declared types are shown as declared.
                 let ty = self.type_of_def(*def).map(|ty| match &program.def(*def).kind {
-                    DefKind::Let { ty: None, .. } | DefKind::Output { ty: None, .. } => shown(&ty),
+                    DefKind::Let { ty: None, .. } | DefKind::Output { ty: None, .. } => type_name(&ty),
                     _ => program.show(&ty),
                 });
                 (self.kind_of(*def), path, ty, self.is_std(def.module))
@@ -101,7 +101,7 @@ impl Index {
                 (SymbolKind::Module, program.module(*module).name.to_string(), None, self.is_std(*module))
             }
             Target::Variable { module, .. } => {
-                let ty = self.type_of_use(symbol).as_ref().map(shown);
+                let ty = self.type_of_use(symbol).as_ref().map(type_name);
                 (SymbolKind::Variable, String::new(), ty, self.is_std(*module))
             }
             Target::Field { module, span } => {
@@ -116,17 +116,17 @@ impl Index {
                 };
                 let ty = declared
                     .map(|(_, field)| program.show(&field.ty))
-                    .or_else(|| self.type_of_use(symbol).as_ref().map(shown));
+                    .or_else(|| self.type_of_use(symbol).as_ref().map(type_name));
                 let kind = if is_runtime { SymbolKind::RuntimeField } else { SymbolKind::Field };
                 (kind, path, ty, self.is_std(*module))
             }
             Target::Member { group, name } => {
                 let path = format!("{}.{}", program.path_of(*group), program.names.text(*name));
-                (SymbolKind::Member, path, Some(shown(&Ty::Member(*group))), self.is_std(group.module))
+                (SymbolKind::Member, path, Some(type_name(&Ty::Member(*group))), self.is_std(group.module))
             }
             Target::Metadata(path) => {
                 let ty = match program.meta_entry(path).map(|entry| &entry.kind) {
-                    Some(MetaKind::Value { ty, .. }) => Some(shown(ty)),
+                    Some(MetaKind::Value { ty, .. }) => Some(type_name(ty)),
                     _ => None,
                 };
                 (SymbolKind::Metadata, format!("meta.{}", program.meta_name(path)), ty, self.is_std(path.module))

@@ -208,8 +208,8 @@ impl Index {
     }
 
     fn all(&self, record: &RecordTy, access: Access) -> Vec<Field> {
-        let shown = record.fields.iter().filter(|field| access == Access::Read || !field.is_runtime);
-        shown.map(|field| self.field(field)).collect()
+        let visible = record.fields.iter().filter(|field| access == Access::Read || !field.is_runtime);
+        visible.map(|field| self.field(field)).collect()
     }
 
     fn field(&self, field: &FieldTy) -> Field {

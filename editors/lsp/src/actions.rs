@@ -91,7 +91,7 @@ pub(crate) fn actions(
         only.iter()
             .any(|only| kind.as_str() == only.as_str() || kind.as_str().starts_with(&format!("{}.", only.as_str())))
     };
-    let shown = all.into_iter().filter(|action| wanted(&action.kind)).map(|action| {
+    let offered = all.into_iter().filter(|action| wanted(&action.kind)).map(|action| {
         CodeActionOrCommand::CodeAction(CodeAction {
             title: action.title,
             kind: Some(action.kind),
@@ -101,7 +101,7 @@ pub(crate) fn actions(
             ..CodeAction::default()
         })
     });
-    Ok(Some(shown.collect()))
+    Ok(Some(offered.collect()))
 }
 
 /// The fix suggested by a diagnostic.

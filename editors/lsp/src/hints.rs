@@ -17,10 +17,10 @@ pub(crate) fn hints(state: &mut State, params: InlayHintParams) -> Result<Option
     let view = View::new(state, &params.text_document.uri)?;
     let (start, end) = view.bytes(params.range);
     let mut all = Vec::new();
-    let shown = TextRange::new(start.into(), end.into());
+    let visible = TextRange::new(start.into(), end.into());
     let mut visit = |decl: &Decl| {
-        if is_shown(decl.syntax(), shown) {
-            declaration(&view, decl, shown, &mut all);
+        if is_shown(decl.syntax(), visible) {
+            declaration(&view, decl, visible, &mut all);
         }
     };
     for decl in view.file().declarations() {
@@ -35,11 +35,11 @@ pub(crate) fn hints(state: &mut State, params: InlayHintParams) -> Result<Option
 }
 
 /// Returns true if a node overlaps the visible range.
-fn is_shown(node: &SyntaxNode, shown: TextRange) -> bool {
-    node.text_range().intersect(shown).is_some()
+fn is_shown(node: &SyntaxNode, visible: TextRange) -> bool {
+    node.text_range().intersect(visible).is_some()
 }
 
-fn declaration(view: &View, decl: &Decl, shown: TextRange, all: &mut Vec<InlayHint>) {
+fn declaration(view: &View, decl: &Decl, visible: TextRange, all: &mut Vec<InlayHint>) {
     match decl {
         Decl::Let(one) => {
             if one.ty().is_none() {
@@ -51,11 +51,11 @@ fn declaration(view: &View, decl: &Decl, shown: TextRange, all: &mut Vec<InlayHi
         Decl::Fn(one) if one.result().is_none() => all.extend(result(view, one)),
         Decl::Group(group) => {
             all.extend(machines(view, group));
-            all.extend(block_values(view, group.block(), shown));
+            all.extend(block_values(view, group.block(), visible));
         }
         Decl::Resource(one) => {
             if let Some(ast::Expr::Construct(value)) = one.value() {
-                all.extend(block_values(view, value.block(), shown));
+                all.extend(block_values(view, value.block(), visible));
             }
         }
         _ => {}
@@ -63,20 +63,20 @@ fn declaration(view: &View, decl: &Decl, shown: TextRange, all: &mut Vec<InlayHi
 }
 
 /// Hints for the computed values in a block and its nested blocks.
-fn block_values(view: &View, block: Option<ast::Block>, shown: TextRange) -> Vec<InlayHint> {
+fn block_values(view: &View, block: Option<ast::Block>, visible: TextRange) -> Vec<InlayHint> {
     let mut all = Vec::new();
     let Some(block) = block else { return all };
-    for item in block.items().filter(|item| is_shown(item.syntax(), shown)) {
+    for item in block.items().filter(|item| is_shown(item.syntax(), visible)) {
         match item {
             Item::Field(field) => match field.value() {
-                Some(ast::Expr::Record(value)) => all.extend(block_values(view, value.block(), shown)),
-                Some(ast::Expr::Construct(value)) => all.extend(block_values(view, value.block(), shown)),
+                Some(ast::Expr::Record(value)) => all.extend(block_values(view, value.block(), visible)),
+                Some(ast::Expr::Construct(value)) => all.extend(block_values(view, value.block(), visible)),
                 Some(value) => all.extend(computed_value(view, &value)),
                 None => {}
             },
-            Item::Member(member) => all.extend(block_values(view, member.block(), shown)),
-            Item::For(repeated) => all.extend(block_values(view, repeated.block(), shown)),
-            Item::If(conditional) => all.extend(block_values(view, conditional.block(), shown)),
+            Item::Member(member) => all.extend(block_values(view, member.block(), visible)),
+            Item::For(repeated) => all.extend(block_values(view, repeated.block(), visible)),
+            Item::If(conditional) => all.extend(block_values(view, conditional.block(), visible)),
             Item::Require(_) => {}
         }
     }

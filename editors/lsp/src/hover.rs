@@ -53,9 +53,13 @@ fn of_name(view: &View, offset: u32) -> Option<Hover> {
     if named.kind != SymbolKind::Group
         && let Some(known) = known(view, name).filter(says_more)
     {
-        let shown = labels::known(&known, |span| place(view, span));
+        let description = labels::known(&known, |span| place(view, span));
         let by_default = named.kind == SymbolKind::Parameter && matches!(known, Known::Values(_));
-        parts.push(if by_default { shown.replacen("**known**", "**known** by its default", 1) } else { shown });
+        parts.push(if by_default {
+            description.replacen("**known**", "**known** by its default", 1)
+        } else {
+            description
+        });
     }
     if let Some(declared) = named.declared {
         parts.extend(documentation_at(view, declared));

@@ -54,9 +54,9 @@ pub(crate) fn highlight(
         return Ok(None);
     }
     let same = view.program.uses().iter().filter(|other| other.symbol == name.symbol);
-    let shown = same.map(|other| DocumentHighlight {
+    let highlights = same.map(|other| DocumentHighlight {
         range: view.range(other.span.start, other.span.end),
         kind: Some(if other.declares { DocumentHighlightKind::WRITE } else { DocumentHighlightKind::READ }),
     });
-    Ok(Some(shown.collect()))
+    Ok(Some(highlights.collect()))
 }

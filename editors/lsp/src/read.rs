@@ -41,9 +41,9 @@ pub(crate) fn read(
     };
     let next = sources.next_id();
     let is_too_large = document.text.len() > kit_lang::MAX_SOURCE_BYTES;
-    if let Some(wrong) = is_too_large.then(|| kit_lang::decode(document.text.as_bytes(), next).1).flatten() {
+    if let Some(too_large) = is_too_large.then(|| kit_lang::decode(document.text.as_bytes(), next).1).flatten() {
         let root = sources.add(name, &*document.text);
-        return Read::without_names(root, Findings { diagnostics: vec![wrong], omitted: 0 });
+        return Read::without_names(root, Findings { diagnostics: vec![too_large], omitted: 0 });
     }
     if let Some(path) = &document.path
         && let Some(tested) = kit_loader::tested(path)
@@ -97,7 +97,7 @@ fn tests(
     tracked: &TrackedFiles,
     check: Option<&mut IncrementalCheck>,
 ) -> Read {
-    let (name, shown) = (path.to_string_lossy(), tested.to_string_lossy());
+    let (name, tested_name) = (path.to_string_lossy(), tested.to_string_lossy());
     let last = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let next = sources.next_id();
     let start = Span { source: next, start: 0, end: 0 };
@@ -106,16 +106,17 @@ fn tests(
         Ok(((text, None), identity)) => (text, identity),
         unread => {
             let alone = || kit_loader::tested_file_missing(&last(path), &last(tested), start);
-            let wrong = unread.ok().and_then(|((_, wrong), _)| wrong).map_or_else(alone, |wrong| Diagnostic {
-                // Report it in the test file, which is the open document.
-                span: start,
-                ..wrong
-            });
+            let read_error =
+                unread.ok().and_then(|((_, read_error), _)| read_error).map_or_else(alone, |read_error| Diagnostic {
+                    // Report it in the test file, which is the open document.
+                    span: start,
+                    ..read_error
+                });
             let root = sources.add(name, &*document.text);
-            return Read::without_names(root, Findings { diagnostics: vec![wrong], omitted: 0 });
+            return Read::without_names(root, Findings { diagnostics: vec![read_error], omitted: 0 });
         }
     };
-    let file = sources.add(shown, text);
+    let file = sources.add(tested_name, text);
     let (joined, alone) = Joined::new(sources, &name, &document.text, file);
     let mut read = checked(sources, joined.root, Some(tested), tracked, check);
     // Syntax errors in either file hide the errors of the joint check, but names are still available.

@@ -178,8 +178,8 @@ fn syntax_errors(state: &mut State, view: &View, place: &DeclarationSite, kind: 
     concerned.iter().find_map(|program| {
         let declares = program.urls.iter().filter(|(_, url)| !place.only_here && **url == place.url);
         let mut sources = std::iter::once(program.subject).chain(declares.map(|(source, _)| *source));
-        let wrong = sources.find(|source| has_errors(program, *source))?;
-        let file = file_name(program, wrong);
+        let broken = sources.find(|source| has_errors(program, *source))?;
+        let file = file_name(program, broken);
         Some(format!("cannot rename: {file} has syntax errors, so references in it may be missed"))
     })
 }

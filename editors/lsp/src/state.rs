@@ -157,8 +157,8 @@ impl State {
         self.closed.remove(path);
         let bytes = kit_loader::Disk.read(path).ok()?;
         // Skip files that are not valid text.
-        let (text, wrong) = kit_lang::decode(&bytes, kit_lang::SourceId::default());
-        if wrong.is_some() {
+        let (text, decode_error) = kit_lang::decode(&bytes, kit_lang::SourceId::default());
+        if decode_error.is_some() {
             return None;
         }
         let url = Url::from_file_path(path).ok()?;

@@ -153,7 +153,7 @@ fn number(kind: &SemanticTokenType) -> u32 {
 fn plain(token: &SyntaxToken) -> Option<(u32, u32)> {
     use SyntaxKind::*;
     let kind = token.kind();
-    let (shown, modifiers) = match kind {
+    let (token_type, modifiers) = match kind {
         DOC_COMMENT => (SemanticTokenType::COMMENT, DOCUMENTATION),
         COMMENT => (SemanticTokenType::COMMENT, 0),
         MODULE_PATH => (SemanticTokenType::NAMESPACE, 0),
@@ -169,5 +169,5 @@ fn plain(token: &SyntaxToken) -> Option<(u32, u32)> {
         _ if SyntaxKind::from_keyword(token.text()) == Some(kind) => (SemanticTokenType::KEYWORD, 0),
         _ => return None,
     };
-    Some((number(&shown), modifiers))
+    Some((number(&token_type), modifiers))
 }

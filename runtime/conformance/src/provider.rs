@@ -178,8 +178,8 @@ async fn attached(world: &impl CloudWorld, id: &str, ip: u8) -> (Volume, Machine
         done(world, Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() }).await;
     }
     until(world, "attached volume", |seen| {
-        let held = seen.volume_of(&volume.ownership.address)?.holder()?;
-        (held.attached && held.machine == machine).then_some(())
+        let attachment = seen.volume_of(&volume.ownership.address)?.holder()?;
+        (attachment.attached && attachment.machine == machine).then_some(())
     })
     .await;
     (volume, machine)
@@ -226,11 +226,11 @@ pub async fn token_creates_one_machine(world: &impl CloudWorld) {
 
 /// A repeated request creates no second volume.
 pub async fn token_creates_one_volume(world: &impl CloudWorld) {
-    let made = volume(world, "a").await;
+    let created = volume(world, "a").await;
     done(world, create_volume(world, "a")).await;
     world.pass(world.timeout_ms()).await;
     let volumes = list(world).await.volumes;
-    assert_eq!(volumes.iter().map(|volume| &volume.id).collect::<Vec<_>>(), [&made.id]);
+    assert_eq!(volumes.iter().map(|volume| &volume.id).collect::<Vec<_>>(), [&created.id]);
 }
 
 /// The refusal is permanent.
@@ -276,14 +276,14 @@ pub async fn ip_address_is_in_use_until_termination(world: &impl CloudWorld) {
 
 /// A listing shows the IP address and the ownership tags of the request.
 pub async fn new_machine_runs_with_its_tags(world: &impl CloudWorld) {
-    let asked = request(world, "a", 1, 1);
+    let first_request = request(world, "a", 1, 1);
     running(world, "a", 1).await;
     let machine = live(&list(world).await, "a", MachineState::Running).expect("a running machine");
-    assert_eq!(machine.ip, asked.ip);
+    assert_eq!(machine.ip, first_request.ip);
     assert_eq!(machine.ownership.uid, world.uid());
-    assert_eq!(machine.ownership.generation, asked.generation);
-    assert_eq!(machine.ownership.content, asked.content);
-    assert_eq!(machine.ownership.token, asked.token);
+    assert_eq!(machine.ownership.generation, first_request.generation);
+    assert_eq!(machine.ownership.content, first_request.content);
+    assert_eq!(machine.ownership.token, first_request.token);
 }
 
 /// A late request does no harm.
@@ -308,8 +308,8 @@ pub async fn volume_has_one_machine(world: &impl CloudWorld) {
     assert_eq!(error.class, ErrorClass::Conflict);
     done(world, Action::AttachVolume { volume: volume.id.clone(), machine: machine.clone() }).await;
     let seen = list(world).await;
-    let held = seen.volume_of(&volume.ownership.address).and_then(|volume| volume.holder()).expect("attached");
-    assert_eq!((&held.machine, held.attached), (&machine, true));
+    let attachment = seen.volume_of(&volume.ownership.address).and_then(|volume| volume.holder()).expect("attached");
+    assert_eq!((&attachment.machine, attachment.attached), (&machine, true));
 }
 
 /// A late request does no harm after the volume was attached elsewhere.
@@ -320,7 +320,7 @@ pub async fn forced_detach_from_another_machine_is_refused(world: &impl CloudWor
     world.pass(world.timeout_ms()).await;
     let seen = list(world).await;
     assert_eq!(
-        seen.volume_of(&volume.ownership.address).and_then(|held| held.holder()).expect("attached").machine,
+        seen.volume_of(&volume.ownership.address).and_then(|listed| listed.holder()).expect("attached").machine,
         machine
     );
 }
@@ -355,7 +355,8 @@ pub async fn formed_tag_of_a_volume_is_permanent(world: &impl CloudWorld) {
 pub async fn retired_volume_is_listed_separately(world: &impl CloudWorld) {
     let volume = volume(world, "a").await;
     done(world, Action::RetireVolume { volume: volume.id.clone() }).await;
-    let is_retired = |seen: &Inventory| seen.volumes.is_empty() && seen.retired.iter().any(|kept| kept.id == volume.id);
+    let is_retired =
+        |seen: &Inventory| seen.volumes.is_empty() && seen.retired.iter().any(|retired| retired.id == volume.id);
     until(world, "retired volume", |seen| is_retired(seen).then_some(())).await;
     done(world, Action::ReturnVolume { volume: volume.id.clone() }).await;
     let is_returned = |seen: &Inventory| seen.retired.is_empty() && seen.volumes.iter().any(|own| own.id == volume.id);

@@ -165,12 +165,12 @@ pub async fn too_large_revision_is_refused(world: &impl StoreWorld) {
 /// Each revision is listed once, in order of ID.
 pub async fn revisions_are_listed_in_order(world: &impl StoreWorld) {
     let store = world.store();
-    let mut kept = Vec::new();
+    let mut stored = Vec::new();
     for bytes in [b"one", b"two", b"six"] {
         let revision = revision_of(bytes);
         store.put_revision(&revision, bytes).await.expect("stored");
-        kept.push(revision);
+        stored.push(revision);
     }
-    kept.sort();
-    assert_eq!(store.revisions().await.expect("listed"), kept);
+    stored.sort();
+    assert_eq!(store.revisions().await.expect("listed"), stored);
 }

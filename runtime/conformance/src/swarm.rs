@@ -142,8 +142,8 @@ pub async fn only_the_lost_node_is_down_after_an_election(world: &impl SwarmWorl
     let is_dead = |node: &Node| node.claims(&dead);
     until(world, "state in which only the lost node is down", async || {
         let seen = nodes(world, next).await;
-        let wrong = seen.iter().find(|node| !is_dead(node) && node.state == NodeState::Down);
-        assert_eq!(wrong, None, "a running node is down");
+        let misreported = seen.iter().find(|node| !is_dead(node) && node.state == NodeState::Down);
+        assert_eq!(misreported, None, "a running node is down");
         seen.iter()
             .all(|node| node.state == if is_dead(node) { NodeState::Down } else { NodeState::Ready })
             .then_some(())

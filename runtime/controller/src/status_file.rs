@@ -99,7 +99,7 @@ impl StatusFile {
             *at = now.boot_ms;
             return;
         }
-        let shown = PublishedStatus {
+        let published = PublishedStatus {
             controller: self.member.clone(),
             boot_id: self.boot_id.clone(),
             process: std::process::id(),
@@ -108,8 +108,8 @@ impl StatusFile {
             status,
         };
         // A write error must not stop the controller. The next status is written again.
-        if self.state.show(STATUS, &shown).is_ok() {
-            self.last = Some((now.boot_ms, shown.status));
+        if self.state.show(STATUS, &published).is_ok() {
+            self.last = Some((now.boot_ms, published.status));
             self.written_ms = now.boot_ms;
         }
     }
@@ -132,14 +132,14 @@ impl MemoryFile {
         if self.last.as_ref().is_some_and(|(at, last)| now.since(*at) < MEMORY_EVERY_MS || last == memory) {
             return;
         }
-        let shown = PublishedState {
+        let published = PublishedState {
             controller: self.member.clone(),
             boot_id: self.boot_id.clone(),
             wall_ms: now.wall_ms,
             memory: memory.clone(),
         };
-        if self.state.show(MEMORY, &shown).is_ok() {
-            self.last = Some((now.boot_ms, shown.memory));
+        if self.state.show(MEMORY, &published).is_ok() {
+            self.last = Some((now.boot_ms, published.memory));
         }
     }
 }

@@ -35,7 +35,7 @@ fn untrusted(why: impl Into<String>) -> Error {
 impl ServerCertVerifier for PinnedManager {
     fn verify_server_cert(
         &self,
-        shown: &CertificateDer<'_>,
+        presented: &CertificateDer<'_>,
         others: &[CertificateDer<'_>],
         _name: &ServerName<'_>,
         ocsp: &[u8],
@@ -58,8 +58,8 @@ impl ServerCertVerifier for PinnedManager {
             .build()
             .map_err(|error| untrusted(error.to_string()))?;
         let manager = ServerName::try_from(MANAGER).map_err(|error| untrusted(error.to_string()))?;
-        let verified = verifier.verify_server_cert(shown, others, &manager, ocsp, now)?;
-        let (_, certificate) = X509Certificate::from_der(shown).map_err(|error| untrusted(error.to_string()))?;
+        let verified = verifier.verify_server_cert(presented, others, &manager, ocsp, now)?;
+        let (_, certificate) = X509Certificate::from_der(presented).map_err(|error| untrusted(error.to_string()))?;
         let subject = certificate.subject();
         let mut units = subject.iter_organizational_unit().map(|unit| unit.as_str());
         if units.next() != Some(Ok(MANAGER)) || units.next().is_some() {

@@ -67,7 +67,7 @@ impl Autoscale {
     pub(crate) fn of(min: u32, max: u32, fields: Option<&Value>) -> Result<Self, String> {
         let fields = fields.filter(|_| min <= max).ok_or("its count must be a range of machines with `autoscale`")?;
         let text = |name: &str| fields.get(name).and_then(Value::as_str).ok_or(format!("autoscale has no {name}"));
-        let duration = |name: &str| parse_duration_ms(text(name)?).map_err(|wrong| format!("{name}: {wrong}"));
+        let duration = |name: &str| parse_duration_ms(text(name)?).map_err(|error| format!("{name}: {error}"));
         let hook = match fields.get("command") {
             Some(Value::Script(script)) => Hook::Command(Script::clone(script)),
             _ => Hook::Prometheus { url: text("prometheus")?.to_owned(), query: text("query")?.to_owned() },

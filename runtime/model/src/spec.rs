@@ -468,9 +468,9 @@ fn secrets_of_setup(machine: &Properties) -> BTreeSet<&str> {
 ///
 /// Fields that cannot be serialized are an error. Otherwise all such machines would seem equal.
 fn content_of(instance: &Instance, fingerprints: &Fingerprints, address: &str) -> Result<ContentHash, SpecError> {
-    let properties = replacing(&instance.properties);
+    let properties = fields_requiring_replacement(&instance.properties);
     let fields = serde_json::to_vec(&properties)
-        .map_err(|wrong| SpecError { address: address.to_owned(), why: format!("cannot hash its fields: {wrong}") })?;
+        .map_err(|error| SpecError { address: address.to_owned(), why: format!("cannot hash its fields: {error}") })?;
     // Without secrets, the hash must be the same as in earlier versions.
     let secrets = secrets_of(&properties, fingerprints);
     Ok(ContentHash::of(&[instance.kind.as_bytes(), &fields, secrets.as_bytes()]))
@@ -478,7 +478,7 @@ fn content_of(instance: &Instance, fingerprints: &Fingerprints, address: &str) -
 
 /// Returns the fields that a running machine cannot change. It can change its tags, its load balancers, the size and speed of its data volume, the
 /// subnets of its network, the login and the power command of a host, and a `setup` that is only for new machines.
-fn replacing(properties: &Properties) -> Cow<'_, Properties> {
+fn fields_requiring_replacement(properties: &Properties) -> Cow<'_, Properties> {
     let mut properties = Cow::Borrowed(properties);
     for subnets in ["subnets", "public_subnets"] {
         if properties.get("network").is_some_and(|network| network.get(subnets).is_some())
@@ -552,7 +552,7 @@ fn group_of(
             u32::try_from(*count).map(Amount::Count).map_err(|_| error(format!("{name} is out of range")))
         }
         Some(Value::String(text)) => {
-            parse_percent(text).map(Amount::Percent).map_err(|wrong| error(format!("{name}: {wrong}")))
+            parse_percent(text).map(Amount::Percent).map_err(|cause| error(format!("{name}: {cause}")))
         }
         Some(_) => Err(error(format!("{name}: expected a number or a percentage"))),
     };
@@ -572,7 +572,7 @@ fn group_of(
         Some(value) => value
             .as_str()
             .ok_or_else(|| error(format!("{name} is not a duration")))
-            .and_then(|text| parse_duration_ms(text).map_err(|wrong| error(format!("{name}: {wrong}")))),
+            .and_then(|text| parse_duration_ms(text).map_err(|cause| error(format!("{name}: {cause}")))),
     };
     let default_grace = if role == Role::Manager { MANAGER_GRACE_MS } else { WORKER_GRACE_MS };
     let start_timeout = fields.get("start_timeout").filter(|value| **value != Value::Null);
@@ -585,7 +585,7 @@ fn group_of(
         let content = content_of(machine, fingerprints, address)?;
         let Some(service) = &service else { return Ok(content) };
         let scripts = ["run", "health"].map(|name| service.scripts.get(name));
-        let scripts = serde_json::to_vec(&scripts).map_err(|wrong| error(wrong.to_string()))?;
+        let scripts = serde_json::to_vec(&scripts).map_err(|cause| error(cause.to_string()))?;
         Ok(ContentHash::of(&[content.as_str().as_bytes(), service.data.as_bytes(), &scripts]))
     };
     let shared_content = content_of(&shared, &group.name)?;

@@ -70,10 +70,10 @@ impl Ticket {
     /// Returns true if the ticket belongs to the machine, in constant time.
     #[must_use]
     pub fn is_of(&self, key: &TicketKey, uid: &ClusterUid, address: &Address, generation: Generation) -> bool {
-        let (Some(mac), Some(shown)) = (key.hash(uid, address, generation), bytes_of(self.0.expose())) else {
+        let (Some(mac), Some(presented)) = (key.hash(uid, address, generation), bytes_of(self.0.expose())) else {
             return false;
         };
-        mac.verify_slice(&shown).is_ok()
+        mac.verify_slice(&presented).is_ok()
     }
 }
 

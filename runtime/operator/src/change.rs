@@ -142,8 +142,8 @@ impl Operator {
     ) -> Result<(), OperatorError> {
         let time_limit = self.time_limit();
         // The ID is the hash of the configuration. The origin of its values is not part of the hash, and may differ in the stored revision.
-        if let Ok(Ok(kept)) = timeout(time_limit, reached.store().revision(revision)).await
-            && spec_of(&kept, revision).is_ok()
+        if let Ok(Ok(stored)) = timeout(time_limit, reached.store().revision(revision)).await
+            && spec_of(&stored, revision).is_ok()
         {
             return Ok(());
         }

@@ -124,11 +124,11 @@ pub(crate) fn changes(
                 true => committed.is_some_and(|committed| committed.content_of(address) != spec.content_of(address)),
                 false => Some(&machine.ownership.content) != spec.content_of(address),
             };
-            if let (Some(surplus), Some(kept)) = (
+            if let (Some(surplus), Some(survivor)) = (
                 machines.iter().find(|it| is_outdated(it)),
                 machines.iter().find(|it| member.is_none() && !is_outdated(it)),
             ) {
-                add(address, ChangeKind::Replace, format!("delete machine {}, and keep {}", surplus.id, kept.id));
+                add(address, ChangeKind::Replace, format!("delete machine {}, and keep {}", surplus.id, survivor.id));
             } else if machines.iter().any(is_outdated) {
                 let differs = machine_changes(committed, spec, address);
                 let why = match has_hosts {

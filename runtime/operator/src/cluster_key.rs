@@ -40,7 +40,7 @@ pub fn store_key(cluster: &str, clouds: &Path, key: &ClusterKey) -> Result<(), O
         return Ok(());
     }
     match read(&path)? {
-        Some(kept) if kept.expose() == key.expose() => Ok(()),
+        Some(stored) if stored.expose() == key.expose() => Ok(()),
         _ => Err(OperatorError::new(
             codes::STATE_UNREADABLE,
             format!("another process just set the secrets key of {cluster}"),

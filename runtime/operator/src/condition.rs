@@ -86,9 +86,9 @@ fn group(first: &ConditionReport, all: &[&ConditionReport]) -> ConditionGroup {
 
 /// Joins names with commas: the first `max`, and the number of the others.
 pub(crate) fn list(names: &[&str], max: usize) -> String {
-    let shown = names.iter().take(max).copied().collect::<Vec<_>>().join(", ");
+    let listed = names.iter().take(max).copied().collect::<Vec<_>>().join(", ");
     match names.len().checked_sub(max) {
-        None | Some(0) => shown,
-        Some(others) => format!("{shown} and {others} more"),
+        None | Some(0) => listed,
+        Some(others) => format!("{listed} and {others} more"),
     }
 }

@@ -146,15 +146,15 @@ impl Operator {
         check_volumes(volumes, &self.list_complete(&cluster_claim.uid, spec).await?)?;
         let managers = self.stop_healing(&cluster_claim.uid, spec, progress).await?;
         let machines = managers + self.tear_down(&cluster_claim.uid, spec, progress).await?;
-        let (removed, kept) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
-        if kept.is_empty() {
+        let (removed, retained) = self.remove_volumes(&cluster_claim.uid, spec, volumes, progress).await?;
+        if retained.is_empty() {
             // While a volume exists, the name stays claimed: a new cluster with this name could not use the volume.
             self.call_provider(
                 self.connection.provider().release_cluster(self.connection.cluster(), &cluster_claim.uid),
             )
             .await?;
         }
-        Ok(Destroyed { machines, removed, kept })
+        Ok(Destroyed { machines, removed, kept: retained })
     }
 
     /// Terminates the machines, and then deletes the resources. Returns the number of terminated machines.
@@ -311,11 +311,11 @@ impl Operator {
         named: &BTreeSet<VolumeId>,
         progress: &dyn Progress,
     ) -> Result<(Vec<VolumeId>, Vec<VolumeId>), OperatorError> {
-        let (mut removed, mut kept) = (Vec::new(), Vec::new());
+        let (mut removed, mut retained) = (Vec::new(), Vec::new());
         let inventory = self.list_complete(uid, spec).await?;
         for volume in inventory.all_volumes() {
             if !named.contains(&volume.id) {
-                kept.push(volume.id.clone());
+                retained.push(volume.id.clone());
                 continue;
             }
             progress.step(&format!("{}: delete volume {}", volume.ownership.address, volume.id));
@@ -335,7 +335,7 @@ impl Operator {
             }
             removed.push(volume.id.clone());
         }
-        Ok((removed, kept))
+        Ok((removed, retained))
     }
 }
 

@@ -400,11 +400,11 @@ pub(crate) fn changed_values(before: &Graph, after: &Graph) -> Vec<ChangedValue>
         if was.map(|one| &one.value) == is.map(|one| &one.value) {
             continue;
         }
-        let given = |one: Option<&Explained>| match one?.origin.as_ref()?.kind {
+        let is_from_input = |one: Option<&Explained>| match one?.origin.as_ref()?.kind {
             OriginKind::Param(ref name) => Some(name.clone()),
             _ => None,
         };
-        let not_given = given(was).filter(|_| given(is).is_none());
+        let not_given = is_from_input(was).filter(|_| is_from_input(is).is_none());
         changed.push(ChangedValue {
             address: address.clone(),
             before: was.map(|one| one.value.clone()),

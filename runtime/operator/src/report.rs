@@ -375,12 +375,14 @@ type Conditions = BTreeMap<Option<Address>, Vec<ConditionReport>>;
 
 /// Returns what the planner says about the controllers that run. With a known leader, only its controller counts.
 fn outlook_of(view: &ClusterView, spec: Option<&Spec>) -> Outlook {
-    let is_asked = |shown: &&PublishedStatus| view.leader.as_ref().is_none_or(|leader| *leader == shown.controller);
-    let reports = view.controllers.values().filter(is_asked).filter(|shown| is_up(view, shown)).map(|shown| {
-        // Earlier versions do not report the time of their plan.
-        let planned_ms = shown.status.planned_wall_ms.unwrap_or(shown.wall_ms);
-        (&shown.status, view.at.wall_ms.saturating_sub(planned_ms))
-    });
+    let is_asked =
+        |published: &&PublishedStatus| view.leader.as_ref().is_none_or(|leader| *leader == published.controller);
+    let reports =
+        view.controllers.values().filter(is_asked).filter(|published| is_up(view, published)).map(|published| {
+            // Earlier versions do not report the time of their plan.
+            let planned_ms = published.status.planned_wall_ms.unwrap_or(published.wall_ms);
+            (&published.status, view.at.wall_ms.saturating_sub(planned_ms))
+        });
     outlook(view.via.is_ok(), &Vec::from_iter(reports), spec.zip(view.inventory.as_ref().ok()))
 }
 
@@ -459,12 +461,16 @@ fn resources_of(view: &ClusterView, spec: Option<&Spec>) -> Vec<ResourceReport> 
 fn controllers_of(view: &ClusterView) -> Vec<ControllerReport> {
     view.controllers
         .values()
-        .map(|shown| ControllerReport {
-            member: shown.controller.clone(),
-            process: shown.process,
-            runs: if view.seen_elsewhere.contains(&shown.controller) { is_up(view, shown) } else { runs(shown) },
-            role: shown.status.role,
-            wall_ms: shown.wall_ms,
+        .map(|published| ControllerReport {
+            member: published.controller.clone(),
+            process: published.process,
+            runs: if view.seen_elsewhere.contains(&published.controller) {
+                is_up(view, published)
+            } else {
+                runs(published)
+            },
+            role: published.status.role,
+            wall_ms: published.wall_ms,
         })
         .collect()
 }
@@ -519,12 +525,12 @@ fn conditions_on(view: &ClusterView, members: &[MemberReport]) -> Option<Address
 }
 
 /// True if a controller reported its state recently. On this machine its process must run, too.
-fn is_up(view: &ClusterView, shown: &PublishedStatus) -> bool {
-    (view.seen_elsewhere.contains(&shown.controller) || runs(shown)) && is_recent(shown, view.at.wall_ms)
+fn is_up(view: &ClusterView, published: &PublishedStatus) -> bool {
+    (view.seen_elsewhere.contains(&published.controller) || runs(published)) && is_recent(published, view.at.wall_ms)
 }
 
-fn is_recent(shown: &PublishedStatus, now_ms: u64) -> bool {
-    now_ms.saturating_sub(shown.wall_ms) < STALE_MS
+fn is_recent(published: &PublishedStatus, now_ms: u64) -> bool {
+    now_ms.saturating_sub(published.wall_ms) < STALE_MS
 }
 
 /// State of a controller that runs in this process.
@@ -557,32 +563,32 @@ impl Operator {
             leads: false,
             age_ms: None,
         };
-        let shown = match status_in(&self.connection.member_directory(member)) {
-            Ok(Some(shown)) => shown,
+        let published = match status_in(&self.connection.member_directory(member)) {
+            Ok(Some(published)) => published,
             Ok(None) => return Some(failed(format!("the controller of {member} is starting"))),
             Err(error) => return Some(failed(format!("cannot read the state of the controller of {member}: {error}"))),
         };
-        if shown.process != std::process::id() {
-            return (!runs(&shown)).then(|| failed(format!("the controller of {member} is starting")));
+        if published.process != std::process::id() {
+            return (!runs(&published)).then(|| failed(format!("the controller of {member} is starting")));
         }
-        let age_ms = now_ms.saturating_sub(shown.wall_ms);
-        let running = runs(&shown) && is_recent(&shown, now_ms);
+        let age_ms = now_ms.saturating_sub(published.wall_ms);
+        let running = runs(&published) && is_recent(&published, now_ms);
         Some(ControllerStatus {
             member: member.clone(),
             running,
             error: (!running).then(|| {
                 format!("the controller of {member} has not responded since {}", kit_model::short_duration(age_ms))
             }),
-            role: Some(shown.status.role),
-            leads: running && matches!(shown.status.role, ControllerRole::LeaseHolder | ControllerRole::Waiting),
+            role: Some(published.status.role),
+            leads: running && matches!(published.status.role, ControllerRole::LeaseHolder | ControllerRole::Waiting),
             age_ms: Some(age_ms),
         })
     }
 }
 
 /// True if the controller's process runs on this machine.
-fn runs(shown: &PublishedStatus) -> bool {
-    std::path::Path::new("/proc").join(shown.process.to_string()).exists()
+fn runs(published: &PublishedStatus) -> bool {
+    std::path::Path::new("/proc").join(published.process.to_string()).exists()
 }
 
 /// Machines, volumes and nodes by address, and what else a member's report is made from.

@@ -174,8 +174,8 @@ impl Operator {
         let mut controllers = BTreeMap::new();
         // All controllers that ever ran here: one of a simulated machine continues when that is gone.
         for directory in self.member_directories() {
-            if let Ok(Some(shown)) = status_in(&directory) {
-                controllers.insert(shown.controller.clone(), shown);
+            if let Ok(Some(published)) = status_in(&directory) {
+                controllers.insert(published.controller.clone(), published);
             }
         }
         let mut seen_elsewhere = BTreeSet::new();
@@ -194,15 +194,15 @@ impl Operator {
             // The report shows which controllers have no status.
             let _ = self.bring(&brought, members, files).await;
             for member in members {
-                if let Ok(Some(shown)) = status_in(&brought.of(member)) {
+                if let Ok(Some(published)) = status_in(&brought.of(member)) {
                     seen_elsewhere.insert(member.clone());
-                    controllers.insert(member.clone(), shown);
+                    controllers.insert(member.clone(), published);
                 }
                 memories.extend(memory_in(&brought.of(member)).ok().flatten());
             }
         }
-        if let (Ok(swarm), Some(shown)) = (&mut swarm, leader.as_ref().and_then(|leader| controllers.get(leader))) {
-            swarm.services.clone_from(&shown.status.services);
+        if let (Ok(swarm), Some(published)) = (&mut swarm, leader.as_ref().and_then(|leader| controllers.get(leader))) {
+            swarm.services.clone_from(&published.status.services);
         }
         let cached = if cluster_state.is_none() { self.cached(&claimed.uid).await } else { None };
         let holder = cluster_state.as_ref().and_then(|cluster_state| cluster_state.value.holder.as_ref());

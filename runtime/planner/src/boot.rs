@@ -276,9 +276,9 @@ pub fn disk(disk: &BootDisk, name: &DiskName, found: &FoundDisk, bytes: u64, was
         FoundDisk::Blank if was_mounted => {
             DiskStep::Refuse("it is blank, but this machine mounted its file system before".to_owned())
         }
-        FoundDisk::Blank if disk.is_new && disk.bytes.is_some_and(|made| made != bytes) => {
-            let made = disk.bytes.unwrap_or_default();
-            DiskStep::Refuse(format!("it is blank and has {bytes} bytes; the disk of this member has {made}"))
+        FoundDisk::Blank if disk.is_new && disk.bytes.is_some_and(|expected| expected != bytes) => {
+            let expected = disk.bytes.unwrap_or_default();
+            DiskStep::Refuse(format!("it is blank and has {bytes} bytes; the disk of this member has {expected}"))
         }
         FoundDisk::Blank if disk.is_new => DiskStep::Format,
         FoundDisk::Blank => DiskStep::Refuse("it is blank, but had the state of this member before".to_owned()),

@@ -241,12 +241,12 @@ pub fn commit_revision(
 
 /// Returns the counts of the autoscaled groups of `new`. Each keeps the count that it has, within its new bounds.
 fn kept_counts(state: &ClusterState, committed: &Spec, new: &Spec) -> BTreeMap<String, Scaling> {
-    let kept = |(name, group): (&String, &GroupSpec)| {
+    let unchanged_group = |(name, group): (&String, &GroupSpec)| {
         let fixed = Scaling { count: committed.groups.get(name).map_or(0, |it| it.count), changed_wall_ms: None };
         let before = state.scaling.get(name).copied().unwrap_or(fixed);
         Some((name.clone(), Scaling { count: group.autoscale.as_ref()?.limit(before.count), ..before }))
     };
-    new.groups.iter().filter_map(kept).collect()
+    new.groups.iter().filter_map(unchanged_group).collect()
 }
 
 /// Returns the revision of a rollback: the previous one, or the one with the ID prefix `wanted`, with or without `sha256:`.
@@ -450,7 +450,7 @@ fn same_cluster(committed: &Spec, new: &Spec) -> Result<(), ChangeRefused> {
 /// Refuses other provider settings. With another account, region or Docker host, listings would be complete but empty, and every machine
 /// would seem to be gone.
 fn same_provider(committed: &Instance, new: &Instance) -> Result<(), ChangeRefused> {
-    let shown = |value: Option<&Value>| match value {
+    let describe = |value: Option<&Value>| match value {
         None | Some(Value::Null) => "none".to_owned(),
         Some(Value::String(text)) => text.clone(),
         Some(Value::Int(number)) => number.to_string(),
@@ -461,8 +461,8 @@ fn same_provider(committed: &Instance, new: &Instance) -> Result<(), ChangeRefus
     let Some(name) = differing(&committed.properties, &new.properties) else { return Ok(()) };
     Err(ChangeRefused::OtherCluster {
         what: format!("the provider's {name}"),
-        committed: shown(committed.properties.get(name)),
-        new: shown(new.properties.get(name)),
+        committed: describe(committed.properties.get(name)),
+        new: describe(new.properties.get(name)),
     })
 }
 

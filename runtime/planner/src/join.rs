@@ -202,7 +202,11 @@ fn may_join(
         Some(volume) if volume.formed && !state.approvals.contains(&Approval::Rejoin(address.clone())) => {
             Err(JoinDenied::Formed)
         }
-        Some(volume) if volume.holder().is_some_and(|held| held.attached && held.machine == machine.id) => Ok(()),
+        Some(volume)
+            if volume.holder().is_some_and(|attachment| attachment.attached && attachment.machine == machine.id) =>
+        {
+            Ok(())
+        }
         Some(_) => Err(JoinDenied::NoVolume),
     }
 }

@@ -469,13 +469,13 @@ pub fn force_new_cluster(voters: u32, states: &BTreeMap<Address, ManagerState>, 
     if valid >= needed {
         return ForceNewCluster::NotNeeded;
     }
-    let wrong = |state: &ManagerState| state.is_expired() && state.expires_s > now_s;
+    let has_wrong_clock = |state: &ManagerState| state.is_expired() && state.expires_s > now_s;
     let of = |is: &dyn Fn(&ManagerState) -> bool| -> Vec<Address> {
         states.iter().filter(|(_, state)| is(state)).map(|(address, _)| address.clone()).collect()
     };
-    let wrong = of(&wrong);
-    if !wrong.is_empty() {
-        return ForceNewCluster::WrongClocks(wrong);
+    let has_wrong_clock = of(&has_wrong_clock);
+    if !has_wrong_clock.is_empty() {
+        return ForceNewCluster::WrongClocks(has_wrong_clock);
     }
     let newest = logs.max();
     ForceNewCluster::From(of(&|state| state.committed == newest))

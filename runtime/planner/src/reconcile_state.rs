@@ -437,7 +437,8 @@ impl ReconcileState {
         self.unconfirmed.retain(|address, since| {
             let generation = state.intent(address).map(|intent| intent.generation);
             let machines = &observed.member(address).machines;
-            let is_listed = machines.iter().any(|it| generation.is_none_or(|made| it.ownership.generation >= made));
+            let is_listed =
+                machines.iter().any(|it| generation.is_none_or(|requested| it.ownership.generation >= requested));
             !is_listed && now.since(*since) < policy.settle_ms
         });
         self.retries.note_created(|address, token| observed.created_with(address, token));

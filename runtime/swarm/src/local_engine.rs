@@ -120,7 +120,7 @@ fn reason_in(log: &str) -> Option<String> {
 /// If it cannot be run, fails, or takes more than 90 s: the reason, with the end of its standard error.
 pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, String> {
     let words: Vec<&str> = command.iter().map(AsRef::as_ref).collect();
-    let shown = words.join(" ");
+    let command_line = words.join(" ");
     let Some((program, arguments)) = words.split_first() else { return Err("no command".to_owned()) };
     let mut child = Command::new(program);
     child.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
@@ -132,10 +132,10 @@ pub async fn run_command(command: &[impl AsRef<str>]) -> Result<String, String> 
             let lines = text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with("See \""));
             let last: Vec<&str> = lines.collect();
             let last = last[last.len().saturating_sub(LAST_LINES)..].join(" ");
-            Err(format!("`{shown}` failed ({}): {last}", output.status))
+            Err(format!("`{command_line}` failed ({}): {last}", output.status))
         }
-        Ok(Err(error)) => Err(format!("cannot run `{shown}`: {error}")),
-        Err(_) => Err(format!("`{shown}` did not finish within {} s", TIME_LIMIT.as_secs())),
+        Ok(Err(error)) => Err(format!("cannot run `{command_line}`: {error}")),
+        Err(_) => Err(format!("`{command_line}` did not finish within {} s", TIME_LIMIT.as_secs())),
     }
 }
 

@@ -162,8 +162,8 @@ impl ManagerEngine {
     /// If the Swarm does not answer, or the key is invalid.
     pub async fn ticket_key(&self) -> Result<TicketKey, StoreError> {
         let name = self.names.tickets();
-        if let Some(kept) = key::read(&self.engine, &name).await? {
-            return Ok(TicketKey::new(kept));
+        if let Some(stored) = key::read(&self.engine, &name).await? {
+            return Ok(TicketKey::new(stored));
         }
         let new =
             random_key().map_err(|error| StoreError::Unavailable(format!("cannot read /dev/urandom: {error}")))?;
@@ -171,8 +171,9 @@ impl ManagerEngine {
             return Ok(TicketKey::new(new));
         }
         // Another process created it first.
-        let kept = key::read(&self.engine, &name).await?;
-        kept.map(TicketKey::new)
+        let stored = key::read(&self.engine, &name).await?;
+        stored
+            .map(TicketKey::new)
             .ok_or_else(|| StoreError::Corrupt(format!("config {name} was deleted by another process")))
     }
 }
@@ -245,8 +246,8 @@ impl StateStore for ManagerEngine {
     async fn put_revision(&self, revision: &RevisionId, bytes: &[u8]) -> Result<(), StoreError> {
         revisions::put(&self.engine, &self.names, revision, bytes).await?;
         // Errors are ignored: the next call deletes old secrets.
-        if let Ok(kept) = self.revisions().await {
-            let _ = secrets::prune(&self.engine, &self.names, &kept).await;
+        if let Ok(stored) = self.revisions().await {
+            let _ = secrets::prune(&self.engine, &self.names, &stored).await;
         }
         Ok(())
     }

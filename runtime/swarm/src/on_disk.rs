@@ -1,8 +1,7 @@
 //! Swarm state on a disk, without a running Docker.
 
-use std::fs;
-use std::io;
 use std::path::Path;
+use std::{fs, io};
 
 use kit_model::NodeId;
 use x509_parser::pem::parse_x509_pem;
@@ -43,7 +42,7 @@ pub fn node_on_disk(directory: &Path) -> io::Result<Option<NodeOnDisk>> {
     match fs::metadata(&path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(to_error(error.to_string())),
-        Ok(there) if there.len() > MAX_CERTIFICATE_BYTES => {
+        Ok(metadata) if metadata.len() > MAX_CERTIFICATE_BYTES => {
             return Err(to_error("too large for a certificate".into()));
         }
         Ok(_) => {}

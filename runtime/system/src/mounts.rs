@@ -17,8 +17,8 @@ pub fn is_mounted(path: &Path) -> io::Result<bool> {
 
 /// The mount point is the fifth word of a line, with some bytes in octal (proc_pid_mountinfo(5)).
 fn lists(table: &str, path: &Path) -> bool {
-    let shown = path.display().to_string().replace('\\', "\\134").replace(' ', "\\040");
-    table.lines().any(|line| line.split(' ').nth(4) == Some(shown.as_str()))
+    let escaped = path.display().to_string().replace('\\', "\\134").replace(' ', "\\040");
+    table.lines().any(|line| line.split(' ').nth(4) == Some(escaped.as_str()))
 }
 
 #[cfg(test)]

@@ -133,7 +133,7 @@ impl Input {
         let Built { graph, parameters, .. } = self.built(&mut resolver(), console)?;
         let schema = self.schema(&mut Findings::default()).and_then(|(bytes, _)| serde_json::from_slice(&bytes).ok());
         let schema: serde_json::Value = schema.unwrap_or_default();
-        let (mut asked, mut recorded) = (Vec::new(), kit_graph::Properties::new());
+        let (mut stack_parameters, mut recorded) = (Vec::new(), kit_graph::Properties::new());
         for ParameterValue { name, value, source: given } in parameters {
             let compile = |text: &str| {
                 let other = Input::new(self.file.clone(), self.input_args.clone().with(&name, text));
@@ -142,12 +142,12 @@ impl Input {
             };
             let parameter =
                 kit_aws::StackParameter::of_file(&graph, &name, &value, &schema["properties"][&name], &compile);
-            let parameter = parameter.filter(|it| !asked.iter().any(|other| it.conflicts_with(other)));
+            let parameter = parameter.filter(|it| !stack_parameters.iter().any(|other| it.conflicts_with(other)));
             if given.is_some() || parameter.is_some() {
                 recorded.insert(name, value);
             }
-            asked.extend(parameter);
+            stack_parameters.extend(parameter);
         }
-        Ok((graph.with_parameters(recorded), asked))
+        Ok((graph.with_parameters(recorded), stack_parameters))
     }
 }

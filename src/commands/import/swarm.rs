@@ -54,8 +54,8 @@ pub(crate) struct Swarm {
 impl Swarm {
     /// Writes the file, and continues as `kitc apply FILE`.
     pub(super) async fn run(self, console: &mut Console) -> Result<Exit, Failure> {
-        let shown = files::display_path(&self.file);
-        let file = shlex::try_quote(&shown).unwrap_or_default();
+        let file_name = files::display_path(&self.file);
+        let file = shlex::try_quote(&file_name).unwrap_or_default();
         if self.file.exists() {
             let help = format!("choose another name, or continue with `kitc apply {file}`");
             return Err(crate::files::exists(&self.file).with_help(help));
@@ -66,14 +66,14 @@ impl Swarm {
         let text = describe(&swarm, &login, &self.name);
         let text = kit_lang::format(&text).unwrap_or(text);
         let mut findings = Findings::default();
-        let root = findings.sources.add(shown.clone(), text.as_str());
+        let root = findings.sources.add(file_name.clone(), text.as_str());
         findings.diagnostics.extend(kit_compiler::check(&mut findings.sources, root).diagnostics);
         if findings.has_errors() {
             formats::show(&findings, console);
             return Err(Failure::Reported);
         }
         files::write_new(&self.file, text.as_bytes())?;
-        writeln!(console.out(), "created {shown}")?;
+        writeln!(console.out(), "created {file_name}")?;
         for node in swarm.nodes.iter().filter(|node| !is_listed(node)) {
             writeln!(console.out(), "left out: {}, which is not ready", printable_line(&node.hostname))?;
         }

@@ -101,8 +101,8 @@ impl Question {
         );
         findings.diagnostics.extend(found.diagnostics);
         findings.omitted += found.omitted;
-        let (inputs, wrong) = input_args.read(&mut findings.sources);
-        findings.diagnostics.extend(wrong);
+        let (inputs, input_errors) = input_args.read(&mut findings.sources);
+        findings.diagnostics.extend(input_errors);
         let file = file.unwrap_or(Path::new("")).to_owned();
         Ok(Question { file, findings, inputs, root, path, begins })
     }

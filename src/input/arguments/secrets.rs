@@ -36,18 +36,18 @@ impl<'t> Secret<'t> {
 pub(super) fn read(flags: &[String], inputs: &mut Inputs, sources: &mut Sources) -> Vec<Diagnostic> {
     let mut found = Vec::new();
     let mut input_taken_by: Option<&str> = None;
-    let mut refuse = |sources: &mut Sources, shown: &str, why: String| {
-        let source = sources.add("--secret", shown);
-        let end = u32::try_from(shown.len()).unwrap_or(u32::MAX);
+    let mut refuse = |sources: &mut Sources, label: &str, why: String| {
+        let source = sources.add("--secret", label);
+        let end = u32::try_from(label.len()).unwrap_or(u32::MAX);
         found.push(Diagnostic::error(codes::SECRET_UNREADABLE, Span { source, start: 0, end }, why));
     };
     for flag in flags {
         let (name, from) = flag.split_once('=').unwrap_or_default();
         let Some(secret) = Secret::read(from).filter(|_| !name.is_empty()) else {
             // The argument may be the secret itself. In Base64 it ends with `=` and looks like a name.
-            let shown = if from.bytes().all(|one| one == b'=') { "…".to_owned() } else { format!("{name}=…") };
+            let label = if from.bytes().all(|one| one == b'=') { "…".to_owned() } else { format!("{name}=…") };
             let why = "expected NAME=@FILE, NAME=env:VARIABLE, or NAME=@- for standard input";
-            refuse(sources, &shown, why.to_owned());
+            refuse(sources, &label, why.to_owned());
             continue;
         };
         let text = match (secret, input_taken_by) {

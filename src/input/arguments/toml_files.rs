@@ -72,8 +72,8 @@ fn parts(value: &Spanned<DeValue<'_>>, source: SourceId) -> Rc<JsonSpans> {
     Rc::new(JsonSpans { span: span_of(source, value.span()), inside })
 }
 
-/// Converts a TOML value to a value of the graph. None if it contains an unsupported value; each one adds an error to `wrong`.
-fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, wrong: &mut Vec<Diagnostic>) -> Option<Value> {
+/// Converts a TOML value to a value of the graph. None if it contains an unsupported value; each one adds an error to `errors`.
+fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, errors: &mut Vec<Diagnostic>) -> Option<Value> {
     let none = match value.get_ref() {
         DeValue::String(text) => return Some(Value::String(text.to_string())),
         DeValue::Boolean(value) => return Some(Value::Bool(*value)),
@@ -83,13 +83,13 @@ fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, wrong: &mut Vec<Diag
         },
         DeValue::Array(items) => {
             // Convert all items, so that each error is reported.
-            let all: Vec<Option<Value>> = items.iter().map(|item| to_value(item, source, wrong)).collect();
+            let all: Vec<Option<Value>> = items.iter().map(|item| to_value(item, source, errors)).collect();
             return all.into_iter().collect::<Option<_>>().map(Value::List);
         }
         DeValue::Table(entries) => {
             let all: Vec<(String, Option<Value>)> = entries
                 .iter()
-                .map(|(name, value)| (name.get_ref().to_string(), to_value(value, source, wrong)))
+                .map(|(name, value)| (name.get_ref().to_string(), to_value(value, source, errors)))
                 .collect();
             let whole: Option<Properties> = all.into_iter().map(|(name, value)| Some((name, value?))).collect();
             return whole.map(Value::Map);
@@ -99,6 +99,6 @@ fn to_value(value: &Spanned<DeValue<'_>>, source: SourceId, wrong: &mut Vec<Diag
     };
     let found =
         Diagnostic::error(codes::BAD_PARAMETERS, span_of(source, value.span()), format!("unsupported value: {none}"));
-    wrong.push(found.with_help("write it as a string, in the syntax of a `.kit` file"));
+    errors.push(found.with_help("write it as a string, in the syntax of a `.kit` file"));
     None
 }

@@ -177,10 +177,10 @@ fn block(view: &View, block: &SyntaxNode) -> Option<Context> {
     if in_member {
         // Offer only fields that the member itself has not set.
         let member = block.ancestors().find_map(ast::Member::cast)?;
-        let given: Vec<String> =
+        let written: Vec<String> =
             member.block().into_iter().flat_map(|block| block.fields()).filter_map(name_of).collect();
         for field in context.fields.iter_mut().flatten() {
-            field.is_given = given.contains(&field.name);
+            field.is_given = written.contains(&field.name);
             field.is_required = false;
         }
     }
@@ -193,7 +193,7 @@ fn name_of(field: ast::Field) -> Option<String> {
 
 fn of_cluster(cluster: &SyntaxNode) -> Vec<Field> {
     let block = ast::Cluster::cast(cluster.clone()).and_then(|cluster| cluster.block());
-    let given: Vec<String> = block.into_iter().flat_map(|block| block.fields()).filter_map(name_of).collect();
+    let written: Vec<String> = block.into_iter().flat_map(|block| block.fields()).filter_map(name_of).collect();
     [("name", "string"), ("provider", "a provider"), ("leader", "a group")]
         .into_iter()
         .map(|(name, ty)| Field {
@@ -203,7 +203,7 @@ fn of_cluster(cluster: &SyntaxNode) -> Vec<Field> {
             is_required: name != "leader",
             declared: None,
             example: String::new(),
-            is_given: given.iter().any(|given| given == name),
+            is_given: written.iter().any(|written| written == name),
         })
         .collect()
 }

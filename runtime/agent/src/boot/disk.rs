@@ -67,17 +67,17 @@ pub(super) struct MountedDisk {
 impl MountedDisk {
     /// Reports the result for the disk with this serial number.
     pub(super) fn report(self, serial: &str, steps: &mut Steps<'_>) {
-        let shown = format!("disk {serial} ({})", self.device);
+        let label = format!("disk {serial} ({})", self.device);
         for warning in self.warnings {
             steps.warn("boot-disk", warning);
         }
         if self.grown {
-            steps.did("boot-disk", format!("grew the file system of {shown}"));
+            steps.did("boot-disk", format!("grew the file system of {label}"));
         }
         match self.how {
-            Outcome::AlreadyMounted => steps.is("boot-disk", format!("{shown} is mounted")),
-            Outcome::Mounted => steps.did("boot-disk", format!("mounted {shown}")),
-            Outcome::Formatted => steps.did("boot-disk", format!("formatted and mounted the new {shown}")),
+            Outcome::AlreadyMounted => steps.is("boot-disk", format!("{label} is mounted")),
+            Outcome::Mounted => steps.did("boot-disk", format!("mounted {label}")),
+            Outcome::Formatted => steps.did("boot-disk", format!("formatted and mounted the new {label}")),
         }
     }
 }
@@ -120,24 +120,25 @@ impl<'a> Disk<'a> {
 
     /// Mounts the disk. `mounted` is true if something is mounted there already, which is then only checked.
     pub(super) async fn mount(&self, mounted: bool) -> Result<MountedDisk, OperatorError> {
-        let mut asked = UnresponsiveDisks::default();
-        let (at, copies) = self.wait_for_disk(&mut asked).await?;
-        let shown = at.device.display().to_string();
-        let failed =
-            |why: String| OperatorError::new(codes::NO_VOLUME, format!("disk {} ({shown}): {why}", self.disk.serial));
+        let mut unresponsive = UnresponsiveDisks::default();
+        let (at, copies) = self.wait_for_disk(&mut unresponsive).await?;
+        let device_name = at.device.display().to_string();
+        let failed = |why: String| {
+            OperatorError::new(codes::NO_VOLUME, format!("disk {} ({device_name}): {why}", self.disk.serial))
+        };
         let copies = copies.iter().map(|copy| {
             format!("{} also has the label {}: it is a copy, and is ignored", copy.display_name(), self.name.label)
         });
-        let silent = asked.silent().filter(|disk| disk.number != at.number).map(|disk| {
+        let silent = unresponsive.silent().filter(|disk| disk.number != at.number).map(|disk| {
             let seconds = superblock::READ_TIMEOUT.as_secs();
             format!("{} did not answer within {seconds} s, and is ignored; it may be defective", disk.display_name())
         });
         let mut warnings: Vec<String> = copies.chain(silent).collect();
         if mounted {
             self.check_mounted(&at)?;
-            let grown = grow(&shown, &mut warnings).await;
+            let grown = grow(&device_name, &mut warnings).await;
             warnings.extend(self.low_space_warning());
-            return Ok(MountedDisk { how: Outcome::AlreadyMounted, device: shown, grown, warnings });
+            return Ok(MountedDisk { how: Outcome::AlreadyMounted, device: device_name, grown, warnings });
         }
         if is_read_only(&at) {
             let why = "it is read-only; the provider attached it that way, or it failed: check the kernel's log";
@@ -148,7 +149,7 @@ impl<'a> Disk<'a> {
         let how = match decide(self.disk, &self.name, &content.found, content.bytes, was_mounted) {
             DiskStep::Format => Outcome::Formatted,
             DiskStep::Mount => Outcome::Mounted,
-            DiskStep::Refuse(why) => return Err(self.refused(&shown, &why, &content)),
+            DiskStep::Refuse(why) => return Err(self.refused(&device_name, &why, &content)),
         };
         if let Some(whole) = content.file_system_bytes.filter(|whole| *whole > content.bytes) {
             let why = format!("it is truncated: its file system has {whole} bytes, the disk only {}", content.bytes);
@@ -157,35 +158,35 @@ impl<'a> Disk<'a> {
             );
         }
         if how == Outcome::Formatted {
-            tools::make(&shown, &self.name.label, &self.name.uuid).await.map_err(failed)?;
+            tools::make(&device_name, &self.name.label, &self.name.uuid).await.map_err(failed)?;
         }
-        match tools::check(&shown).await.map_err(failed)? {
+        match tools::check(&device_name).await.map_err(failed)? {
             Check::Intact => {}
             Check::Damaged(why) => {
                 let error = failed(format!("its file system is damaged, and was not changed: {why}"));
                 return Err(error.with_help(format!(
-                    "make a snapshot first; then repair it with `e2fsck -f {shown}`, and run `kitc boot`"
+                    "make a snapshot first; then repair it with `e2fsck -f {device_name}`, and run `kitc boot`"
                 )));
             }
         }
         fs::create_dir_all(self.place).map_err(|error| failed(error.to_string()))?;
-        tools::mount(&shown, &self.place.display().to_string()).await.map_err(failed)?;
+        tools::mount(&device_name, &self.place.display().to_string()).await.map_err(failed)?;
         self.record_mount()?;
-        let grown = how == Outcome::Mounted && grow(&shown, &mut warnings).await;
+        let grown = how == Outcome::Mounted && grow(&device_name, &mut warnings).await;
         warnings.extend(self.low_space_warning());
-        Ok(MountedDisk { how, device: shown, grown, warnings })
+        Ok(MountedDisk { how, device: device_name, grown, warnings })
     }
 
     /// Waits for the disk. Returns it with its copies.
     async fn wait_for_disk(
         &self,
-        asked: &mut UnresponsiveDisks,
+        unresponsive: &mut UnresponsiveDisks,
     ) -> Result<(AttachedDisk, Vec<AttachedDisk>), OperatorError> {
         let begun = Instant::now();
         let watch = Watch::of(&self.shown.paths(), self.search_interval);
         loop {
             watch.begin();
-            let others = match find(&self.shown, self.disk, &self.name.uuid, asked).await {
+            let others = match find(&self.shown, self.disk, &self.name.uuid, unresponsive).await {
                 SearchResult::One { disk, copies } => return Ok((disk, copies)),
                 SearchResult::Many { by, disks } => {
                     let shown = list(&disks);
@@ -248,11 +249,11 @@ impl<'a> Disk<'a> {
 
     /// True if this machine mounted this disk in an earlier boot.
     fn was_mounted(&self) -> Result<bool, OperatorError> {
-        let kept =
+        let record_path =
             atomic_file::read_limited(&self.memory, MAX_MOUNTED_BYTES).map_err(|error| self.record_error(&error))?;
         // An unreadable record was never completed, so the disk was not mounted.
-        let kept = kept.and_then(|bytes| serde_json::from_slice::<Mounted>(&bytes).ok());
-        Ok(kept.is_some_and(|kept| kept == self.mounted()))
+        let record_path = record_path.and_then(|bytes| serde_json::from_slice::<Mounted>(&bytes).ok());
+        Ok(record_path.is_some_and(|record_path| record_path == self.mounted()))
     }
 
     fn record_mount(&self) -> Result<(), OperatorError> {

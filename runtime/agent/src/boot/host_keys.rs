@@ -36,11 +36,11 @@ impl HostKeys<'_> {
     /// # Errors
     /// If a file cannot be read or written.
     pub(super) fn take_over(&self) -> io::Result<bool> {
-        let kept = self.saved()?;
-        if kept.0.is_empty() || !self.ssh.is_dir() {
+        let saved_keys = self.saved()?;
+        if saved_keys.0.is_empty() || !self.ssh.is_dir() {
             return Ok(false);
         }
-        for (name, key) in &kept.0 {
+        for (name, key) in &saved_keys.0 {
             let path = self.ssh.join(name);
             let written = if name.ends_with(".pub") {
                 let mode = Permissions::from_mode(0o644);
@@ -63,8 +63,8 @@ impl HostKeys<'_> {
             return Ok(false);
         }
         let path = self.volume.join(KEYS_FILE);
-        let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        let written = made.and_then(|()| atomic_file::replace_private(&path, &serde_json::to_vec(&keys)?));
+        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+        let written = created.and_then(|()| atomic_file::replace_private(&path, &serde_json::to_vec(&keys)?));
         written.map_err(|error| at(&path, &error))?;
         Ok(true)
     }

@@ -200,17 +200,17 @@ fn prefer(left: &mut Vec<SocketAddr>, leader: Option<IpAddr>) {
 
 /// Returns the nonce of `generation` from the file at `path`, or writes a new one.
 fn nonce_at(path: &Path, generation: Generation) -> io::Result<Nonce> {
-    let kept = atomic_file::read_limited(path, MAX_NONCE_BYTES)?;
+    let stored = atomic_file::read_limited(path, MAX_NONCE_BYTES)?;
     // An unreadable one was never used, because it is written before.
-    let kept = kept.and_then(|bytes| serde_json::from_slice::<StoredNonce>(&bytes).ok());
-    if let Some(kept) = kept.filter(|kept| kept.generation == generation) {
-        return Ok(kept.nonce);
+    let stored = stored.and_then(|bytes| serde_json::from_slice::<StoredNonce>(&bytes).ok());
+    if let Some(stored) = stored.filter(|stored| stored.generation == generation) {
+        return Ok(stored.nonce);
     }
     let mut bytes = [0; 16];
     File::open("/dev/urandom")?.read_exact(&mut bytes)?;
     let nonce = Nonce::new(bytes);
-    let kept = StoredNonce { generation, nonce: nonce.clone() };
-    atomic_file::replace_private(path, &serde_json::to_vec(&kept)?)?;
+    let stored = StoredNonce { generation, nonce: nonce.clone() };
+    atomic_file::replace_private(path, &serde_json::to_vec(&stored)?)?;
     Ok(nonce)
 }
 

@@ -497,7 +497,7 @@ impl Machine<'_> {
 
     fn refused(&self, refusal: &BootRefusal) -> OperatorError {
         let state = self.paths.state.display();
-        let wrong = |why: String| {
+        let invalid = |why: String| {
             OperatorError::new(codes::WRONG_VOLUME, why)
                 .with_help("nothing was changed; check to which machine the volume belongs")
         };
@@ -505,18 +505,18 @@ impl Machine<'_> {
             BootRefusal::NoVolume => {
                 OperatorError::new(codes::NO_VOLUME, format!("no volume is mounted at {state}; Docker is not started"))
             }
-            BootRefusal::Another(record) => wrong(format!(
+            BootRefusal::Another(record) => invalid(format!(
                 "the volume at {state} belongs to {} of cluster {}, but this machine is {} of cluster {}",
                 record.address, record.uid, self.document.address, self.document.uid
             )),
             BootRefusal::Unclaimed(what) => {
-                wrong(format!("the volume at {state} belongs to no member, but is not empty: it has {what}"))
+                invalid(format!("the volume at {state} belongs to no member, but is not empty: it has {what}"))
             }
             BootRefusal::Unreadable(why) => {
-                wrong(format!("cannot check to which member the volume at {state} belongs: {why}"))
+                invalid(format!("cannot check to which member the volume at {state} belongs: {why}"))
             }
             BootRefusal::AnotherNode { record, found } => {
-                wrong(format!("the volume at {state} has the state of node {found}, expected node {record}"))
+                invalid(format!("the volume at {state} has the state of node {found}, expected node {record}"))
             }
         }
     }

@@ -168,8 +168,9 @@ impl Machine<'_> {
 
     fn save_copy(&self, secrets: &Secrets) -> Result<(), OperatorError> {
         let path = self.paths.state.join(COPY);
-        let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        made.and_then(|()| atomic_file::replace_private(&path, &secrets.to_json()))
+        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+        created
+            .and_then(|()| atomic_file::replace_private(&path, &secrets.to_json()))
             .map_err(|error| OperatorError::new(codes::STATE_UNREADABLE, format!("{}: {error}", path.display())))
     }
 

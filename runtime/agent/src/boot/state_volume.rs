@@ -66,8 +66,8 @@ impl StateVolume {
             return Ok(false);
         }
         let bytes = serde_json::to_vec(record).map_err(|error| failed(error.into()))?;
-        let made = path.parent().map_or(Ok(()), fs::create_dir_all);
-        made.and_then(|()| atomic_file::replace(&path, &bytes)).map_err(failed)?;
+        let created = path.parent().map_or(Ok(()), fs::create_dir_all);
+        created.and_then(|()| atomic_file::replace(&path, &bytes)).map_err(failed)?;
         Ok(true)
     }
 

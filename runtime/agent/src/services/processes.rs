@@ -27,17 +27,17 @@ const KILLED_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn end_all(service: &str, time_limit: Duration) -> Result<(), String> {
     for (signal, time_limit) in [(Signal::TERM, time_limit), (Signal::KILL, KILLED_TIMEOUT)] {
         let begun = Instant::now();
-        let mut asked = Vec::new();
+        let mut signalled = Vec::new();
         loop {
-            let there = of_service(service);
-            if there.is_empty() {
+            let running = of_service(service);
+            if running.is_empty() {
                 return Ok(());
             }
-            for process in there {
-                if !asked.contains(&process) {
+            for process in running {
+                if !signalled.contains(&process) {
                     // An error means that it has ended.
                     let _ = kill_process(process, signal);
-                    asked.push(process);
+                    signalled.push(process);
                 }
             }
             if begun.elapsed() > time_limit {
@@ -61,12 +61,12 @@ fn of_service(service: &str) -> Vec<Pid> {
         environment.split(|byte| *byte == 0).any(|entry| entry == mark.as_bytes())
     };
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let there = entries.filter_map(|entry| {
+    let processes = entries.filter_map(|entry| {
         let process = entry.file_name().into_string().ok()?;
         let number = process.parse().ok().filter(|number| *number > 0)?;
         (session_of(&process)? == ours && is_marked(&process)).then_some(number)
     });
-    there.filter_map(Pid::from_raw).collect()
+    processes.filter_map(Pid::from_raw).collect()
 }
 
 /// Returns the session of a process: the sixth field. The name before it is in parentheses and may have any characters. It is 0 for a process that

@@ -126,11 +126,11 @@ async fn keep(
 
 fn spawn(name: &str, command: &[String]) -> Result<Child, String> {
     let (program, arguments) = command.split_first().ok_or_else(|| "no command".to_owned())?;
-    let mut made = Command::new(program);
+    let mut process = Command::new(program);
     // Its output goes to that of this process.
     let (mark, value) = processes::mark(name);
-    made.args(arguments).env(mark, value).stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-    made.spawn().map_err(|error| format!("cannot run `{program}`: {error}"))
+    process.args(arguments).env(mark, value).stdin(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
+    process.spawn().map_err(|error| format!("cannot run `{program}`: {error}"))
 }
 
 /// Terminates the process, and kills it after a timeout.

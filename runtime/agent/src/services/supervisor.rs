@@ -59,7 +59,7 @@ pub async fn supervise(supervision: Supervision, end: impl Future<Output = ()>) 
     };
     let table = Arc::new(Mutex::new(table));
     let booting = SupervisedService::start(BOOT, boot, RestartUntil::Succeeded, reporter);
-    let asked = {
+    let request_text = {
         let table = Arc::clone(&table);
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -69,7 +69,7 @@ pub async fn supervise(supervision: Supervision, end: impl Future<Output = ()>) 
     };
     end.await;
     booting.stop().await;
-    asked.abort();
+    request_text.abort();
     table.lock().await.stop_all().await;
     // The next boot creates it again.
     let _ = fs::remove_file(&socket);

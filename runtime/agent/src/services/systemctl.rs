@@ -106,8 +106,8 @@ impl Systemctl {
 /// Writes a configuration file. Returns false if it has this text already.
 fn write_config(path: &Path, text: &str) -> Result<bool, String> {
     let failed = |error: io::Error| format!("{}: {error}", path.display());
-    let there = atomic_file::read_limited(path, MAX_UNIT_BYTES).map_err(failed)?;
-    if there.as_deref() == Some(text.as_bytes()) {
+    let existing = atomic_file::read_limited(path, MAX_UNIT_BYTES).map_err(failed)?;
+    if existing.as_deref() == Some(text.as_bytes()) {
         return Ok(false);
     }
     atomic_file::replace_config(path, text.as_bytes()).map_err(failed)?;
@@ -190,8 +190,8 @@ impl Services for Systemctl {
         if has_unit {
             self.run("stop", &[CONTAINERD]).await?;
         }
-        let made = fs::create_dir_all(on_volume).and_then(|()| fs::create_dir_all(data));
-        let moved = made.and_then(|()| mount_bind(on_volume, data).map_err(io::Error::from));
+        let created = fs::create_dir_all(on_volume).and_then(|()| fs::create_dir_all(data));
+        let moved = created.and_then(|()| mount_bind(on_volume, data).map_err(io::Error::from));
         // Containerd is started even after an error, because other programs may need it.
         if has_unit {
             self.run("start", &[CONTAINERD]).await?;

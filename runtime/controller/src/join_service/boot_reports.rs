@@ -33,24 +33,24 @@ pub(crate) struct BootReports(Arc<Mutex<BTreeMap<Address, LastReport>>>);
 impl BootReports {
     /// Stores the report of a machine. Returns true if it is new and must be logged.
     pub(crate) fn record(&self, address: &Address, generation: Generation, found: BootReport) -> bool {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|_, reported| reported.is_valid());
+        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        reports.retain(|_, reported| reported.is_valid());
         let is_successor = |it: &LastReport| it.generation > generation && matches!(it.found, BootReport::Health(..));
-        if kept.get(address).is_some_and(is_successor) {
+        if reports.get(address).is_some_and(is_successor) {
             return false;
         }
         let now = Instant::now();
-        let last = kept.remove(address).and_then(|reported| reported.last);
+        let last = reports.remove(address).and_then(|reported| reported.last);
         let is_notable = last.as_ref().is_none_or(|(at, before)| *before != found && at.elapsed() >= LOG_INTERVAL);
         let last = if is_notable { Some((now, found.clone())) } else { last };
-        kept.insert(address.clone(), LastReport { received: now, generation, found, last });
+        reports.insert(address.clone(), LastReport { received: now, generation, found, last });
         is_notable
     }
 
     /// Deletes the reports of machines for which `is_there` is false.
     pub(crate) fn retain(&self, is_there: impl Fn(&Address, Generation) -> bool) {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        kept.retain(|address, reported| is_there(address, reported.generation));
+        let mut reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        reports.retain(|address, reported| is_there(address, reported.generation));
     }
 
     /// Deletes the report of a member whose machine joins the Swarm.
@@ -60,8 +60,8 @@ impl BootReports {
 
     /// Returns all valid reports.
     pub(crate) fn all(&self) -> Vec<(Address, BootReport)> {
-        let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let valid = kept.iter().filter(|(_, reported)| reported.is_valid());
+        let reports = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let valid = reports.iter().filter(|(_, reported)| reported.is_valid());
         valid.map(|(address, reported)| (address.clone(), reported.found())).collect()
     }
 }

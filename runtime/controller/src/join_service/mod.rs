@@ -145,7 +145,7 @@ impl JoinService {
 
     async fn work(self: Arc<Self>) {
         let (own, listener) = self.listen().await;
-        let (asked, asking) = mpsc::channel(MAX_WAITING);
+        let (request_sender, asking) = mpsc::channel(MAX_WAITING);
         let refusals = Arc::new(Refusals::of(Arc::clone(&self.reporter)));
         let join_worker = JoinWorker::new(
             own,
@@ -160,8 +160,12 @@ impl JoinService {
         let peers =
             Arc::new(PeerEvents::new(self.document.clone(), Arc::clone(&self.tokens), Arc::clone(&self.reporter)));
         let spec = join_worker.watch_spec();
-        let queue =
-            Arc::new(JoinQueue { requests: asked, refusals, spec: spec.clone(), peers: Some(Arc::clone(&peers)) });
+        let queue = Arc::new(JoinQueue {
+            requests: request_sender,
+            refusals,
+            spec: spec.clone(),
+            peers: Some(Arc::clone(&peers)),
+        });
         // All end together.
         tokio::join!(
             join_worker.work(asking),

@@ -594,7 +594,7 @@ impl JoinWorker {
     }
 
     async fn spec_of(&mut self, revision: &RevisionId) -> Result<Arc<Spec>, String> {
-        if let Some((_, spec)) = self.specs.iter().find(|(kept, _)| kept == revision) {
+        if let Some((_, spec)) = self.specs.iter().find(|(cached, _)| cached == revision) {
             return Ok(Arc::clone(spec));
         }
         let bytes = self.context.store.revision(revision).await.map_err(|error| error.to_string())?;

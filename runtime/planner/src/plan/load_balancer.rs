@@ -66,7 +66,7 @@ impl<'s> Planner<'s> {
         let stage = state.wave_of(address).and_then(|wave| wave.stage_of_former(&machine.ownership));
         let is_surplus = || {
             let it = MemberContext::new(input, input.group_or_removed(address.group()), address);
-            self.kept_machine(&it).is_some_and(|kept| kept.id != machine.id)
+            self.kept_machine(&it).is_some_and(|survivor| survivor.id != machine.id)
         };
         matches!(machine.state, MachineState::ShuttingDown | MachineState::Terminated)
             || matches!(stage, Some(WaveStage::Drain | WaveStage::Terminate))

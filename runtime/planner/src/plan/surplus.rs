@@ -16,13 +16,13 @@ impl<'s> Planner<'s> {
         if !self.input.inventory.complete {
             return Err(Condition::PartialListing);
         }
-        let Some(kept) = self.kept_machine(it) else { return Ok(()) };
-        let others = || live.iter().copied().filter(|machine| machine.id != kept.id);
+        let Some(survivor) = self.kept_machine(it) else { return Ok(()) };
+        let others = || live.iter().copied().filter(|machine| machine.id != survivor.id);
         let Some(surplus) = others().find(|machine| machine.state != MachineState::ShuttingDown) else {
             return others().try_for_each(repair::check_running);
         };
         if it.member.is_none() {
-            return self.remove_surplus_of_slot(it, kept, surplus);
+            return self.remove_surplus_of_slot(it, survivor, surplus);
         }
         let machines = live.iter().map(|machine| machine.id.clone()).collect();
         self.wait(Some(&it.address), Condition::TwoMachines { machines });
@@ -33,7 +33,7 @@ impl<'s> Planner<'s> {
             self.may_repair(it)?;
         }
         self.start_repair(&it.address)?;
-        self.mark_and_terminate(it, surplus, &format!("machine {} replaced it", kept.id))
+        self.mark_and_terminate(it, surplus, &format!("machine {} replaced it", survivor.id))
     }
 
     /// Returns the machine that stays: the one with the volume, with a ready node, and with the wanted configuration, in this order. Of
@@ -61,7 +61,7 @@ impl<'s> Planner<'s> {
     }
 
     /// Removes a machine of a slot. Its node is drained like that of an update.
-    fn remove_surplus_of_slot(&mut self, it: &MemberContext<'s>, kept: &Machine, surplus: &Machine) -> StepResult {
+    fn remove_surplus_of_slot(&mut self, it: &MemberContext<'s>, survivor: &Machine, surplus: &Machine) -> StepResult {
         let (input, address) = (self.input, &it.address);
         if let Some(node) = it.observed.nodes.iter().find(|node| node.is_unknown()) {
             return Err(Condition::NodeUnknown { node: node.id.clone() });
@@ -74,7 +74,7 @@ impl<'s> Planner<'s> {
         }
         // The choice changes with a rollback, and when a node fails.
         if let Some(former) = operation.as_ref().and_then(|operation| operation.availability)
-            && let Some(node) = it.observed.node_of(kept).filter(|node| node.availability != former)
+            && let Some(node) = it.observed.node_of(survivor).filter(|node| node.availability != former)
         {
             return self.restore_availability(address, node, former, "it stays after all");
         }
@@ -108,7 +108,7 @@ impl<'s> Planner<'s> {
         self.mark_and_terminate(
             it,
             surplus,
-            &format!("machine {} is not needed, because {} stays", surplus.id, kept.id),
+            &format!("machine {} is not needed, because {} stays", surplus.id, survivor.id),
         )
     }
 }

@@ -97,8 +97,8 @@ impl Connection {
         let mut found = Vec::new();
         let mut next = None;
         loop {
-            let asked = self.reader.get_subnet_cidr_reservations().subnet_id(subnet).set_next_token(next);
-            let page = asked.send().await.map_err(|error| Failure::of(&error))?;
+            let request = self.reader.get_subnet_cidr_reservations().subnet_id(subnet).set_next_token(next);
+            let page = request.send().await.map_err(|error| Failure::of(&error))?;
             found.extend(page.subnet_ipv4_cidr_reservations().iter().filter_map(|reservation| {
                 Some((reservation.subnet_cidr_reservation_id()?.to_owned(), reservation.cidr()?.parse().ok()?))
             }));
@@ -114,13 +114,13 @@ impl Connection {
         let in_subnet = filter("subnet-id", [subnet.to_owned()]);
         let mut pages =
             self.reader.describe_network_interfaces().filters(in_subnet).into_paginator().page_size(PAGE).send();
-        let mut held = BTreeSet::new();
+        let mut in_use = BTreeSet::new();
         while let Some(page) = pages.next().await {
             let interfaces = page.map_err(|error| Failure::of(&error))?.network_interfaces.unwrap_or_default();
             let addresses = interfaces.iter().flat_map(|interface| interface.private_ip_addresses());
-            held.extend(addresses.filter_map(|address| address.private_ip_address()?.parse::<IpAddr>().ok()));
+            in_use.extend(addresses.filter_map(|address| address.private_ip_address()?.parse::<IpAddr>().ok()));
         }
-        Ok(held)
+        Ok(in_use)
     }
 }
 

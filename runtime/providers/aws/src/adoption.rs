@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use aws_sdk_ec2::types::{Filter, Tag};
 use kit_graph::{Properties, Value, parse_bytes};
 use kit_model::{Address, ClusterUid, Generation, GuardedCall, ProviderError, ResourceSpec, Spec, Token};
+use machine::AdoptionTarget;
 
 use crate::connection::Connection;
 use crate::errors::{Failure, failed};
@@ -17,7 +18,6 @@ use crate::references::text;
 use crate::subnets::{Declared, declared};
 use crate::tags::{self, ResourceTag, Tags};
 use crate::volumes;
-use machine::AdoptionTarget;
 
 /// EC2 IDs of resources to adopt, by their address in the file. A machine or volume has the address of its member.
 pub type Adoptions = BTreeMap<Address, String>;
@@ -109,8 +109,8 @@ impl<'s> AdoptionInput<'s> {
                 Ok(format!("subnet {has} in {zone}"))
             }
             "aws.InternetGateway" => {
-                let asked = ec2.describe_internet_gateways().internet_gateway_ids(id);
-                let gateway = only!(asked, internet_gateways, id, "internet gateway");
+                let request = ec2.describe_internet_gateways().internet_gateway_ids(id);
+                let gateway = only!(request, internet_gateways, id, "internet gateway");
                 self.is_free(id, address, gateway.tags())?;
                 let vpc = gateway.attachments().first().and_then(|attachment| attachment.vpc_id()).unwrap_or("no VPC");
                 self.check_vpc(id, vpc, address, fields)?;
@@ -141,7 +141,7 @@ impl<'s> AdoptionInput<'s> {
                 return Err(failed("AlreadyExists", format!("{address} already has volume {}", own.id)));
             }
         }
-        let mut holders = volume.attachments().iter().filter_map(|held| held.instance_id());
+        let mut holders = volume.attachments().iter().filter_map(|attachment| attachment.instance_id());
         if let Some(holder) = holders.find(|holder| Some(*holder) != along) {
             return Err(failed("VolumeInUse", format!("volume {id} is attached to {holder}; detach it first")));
         }
@@ -173,8 +173,8 @@ impl<'s> AdoptionInput<'s> {
                 None => return Ok(text(&subnet.instance.properties, "zone").map(str::to_owned)),
             },
         };
-        let there = only!(self.connection.reader.describe_subnets().subnet_ids(id), subnets, id, "subnet");
-        Ok(there.availability_zone)
+        let subnet = only!(self.connection.reader.describe_subnets().subnet_ids(id), subnets, id, "subnet");
+        Ok(subnet.availability_zone)
     }
 
     fn id_of(&self, address: &Address) -> Option<&str> {
@@ -186,8 +186,8 @@ impl<'s> AdoptionInput<'s> {
         let Some(Value::Ref(described)) = fields.get("vpc") else { return Ok(()) };
         let described = Address::from(described.as_str());
         match self.id_of(&described) {
-            Some(there) if there == vpc => Ok(()),
-            Some(there) => Err(otherwise(id, vpc, address, there)),
+            Some(actual) if actual == vpc => Ok(()),
+            Some(actual) => Err(otherwise(id, vpc, address, actual)),
             None => {
                 Err(failed("NotAsDescribed", format!("{id} belongs to {vpc}: adopt that, too, with {described}={vpc}")))
             }
@@ -197,9 +197,9 @@ impl<'s> AdoptionInput<'s> {
     /// Checks that the internet gateway of an adopted VPC is adopted, too. A VPC has at most one.
     async fn gateway_comes_along(&self, address: &Address, vpc: &str) -> Result<(), ProviderError> {
         let attached = filter("attachment.vpc-id", [vpc.to_owned()]);
-        let asked = self.connection.reader.describe_internet_gateways().filters(attached).send().await;
-        let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
-        let Some(gateway) = there.internet_gateways().iter().find_map(|gateway| gateway.internet_gateway_id()) else {
+        let response = self.connection.reader.describe_internet_gateways().filters(attached).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+        let Some(gateway) = answer.internet_gateways().iter().find_map(|gateway| gateway.internet_gateway_id()) else {
             return Ok(());
         };
         let described = self.spec.resources.iter().find(|resource| {
@@ -218,8 +218,8 @@ impl<'s> AdoptionInput<'s> {
     /// Checks that a subnet has no other route table. Kit associates the one of the file.
     async fn follows_no_table(&self, subnet: &str) -> Result<(), ProviderError> {
         let by_subnet: Filter = filter("association.subnet-id", [subnet.to_owned()]);
-        let asked = self.connection.reader.describe_route_tables().filters(by_subnet).send().await;
-        let tables = asked.map_err(|error| Failure::of(&error).into_provider())?;
+        let response = self.connection.reader.describe_route_tables().filters(by_subnet).send().await;
+        let tables = response.map_err(|error| Failure::of(&error).into_provider())?;
         match tables.route_tables().iter().find(|table| !self.is_ours(table.tags())) {
             None => Ok(()),
             Some(table) => Err(failed(
@@ -293,9 +293,10 @@ impl<'s> AdoptionInput<'s> {
     /// Adds tags in one call. Tags that exist with the same value are not written again.
     async fn mark(&self, id: &str, mut ownership: Vec<Tag>) -> Result<(), ProviderError> {
         let of_it = filter("resource-id", [id.to_owned()]);
-        let asked = self.connection.reader.describe_tags().filters(of_it).send().await;
-        let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
-        let is_set = |mark: &Tag| there.tags().iter().any(|tag| tag.key() == mark.key() && tag.value() == mark.value());
+        let response = self.connection.reader.describe_tags().filters(of_it).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+        let is_set =
+            |mark: &Tag| answer.tags().iter().any(|tag| tag.key() == mark.key() && tag.value() == mark.value());
         // The name stays.
         ownership.retain(|mark| mark.key() != Some(tags::NAME) && !is_set(mark));
         if ownership.is_empty() {

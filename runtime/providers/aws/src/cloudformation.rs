@@ -191,20 +191,20 @@ impl Stack<'_> {
             "aws.RouteTable" => {
                 for (number, route) in list(fields.get("routes")).iter().enumerate() {
                     let to = route.get("to").and_then(Field::as_str).unwrap_or_default();
-                    let mut made = json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to });
+                    let mut route_properties = json!({ "RouteTableId": { "Ref": id }, "DestinationCidrBlock": to });
                     let mut needs = None;
                     if let nat @ Some(Field::Ref(_)) = route.get("nat") {
-                        made["NatGatewayId"] = reference(nat)?;
+                        route_properties["NatGatewayId"] = reference(nat)?;
                     } else {
                         let gateway = reference(route.get("through"))?;
                         needs = gateway["Ref"].as_str().map(|gateway| format!("{gateway}Attached"));
-                        made["GatewayId"] = gateway;
+                        route_properties["GatewayId"] = gateway;
                     }
-                    let mut made = of_type("AWS::EC2::Route", made);
+                    let mut route_properties = of_type("AWS::EC2::Route", route_properties);
                     if let Some(needs) = needs {
-                        made["DependsOn"] = needs.into();
+                        route_properties["DependsOn"] = needs.into();
                     }
-                    resources.insert(format!("{id}Route{number}"), made);
+                    resources.insert(format!("{id}Route{number}"), route_properties);
                 }
                 for (number, subnet) in list(fields.get("subnets")).iter().enumerate() {
                     let to = json!({ "RouteTableId": { "Ref": id }, "SubnetId": reference(Some(subnet))? });
@@ -229,10 +229,10 @@ impl Stack<'_> {
                     "PrivateIpAddress": text("ip"),
                     "Tags": tags,
                 });
-                let given = json!({ "AllocationId": text("elastic_ip"), "NetworkInterfaceId": { "Ref": id } });
-                let mut given = retained("AWS::EC2::EIPAssociation", given);
-                given["DependsOn"] = internet_dependencies(resources).into();
-                resources.insert(format!("{id}ElasticIp"), given);
+                let association = json!({ "AllocationId": text("elastic_ip"), "NetworkInterfaceId": { "Ref": id } });
+                let mut association = retained("AWS::EC2::EIPAssociation", association);
+                association["DependsOn"] = internet_dependencies(resources).into();
+                resources.insert(format!("{id}ElasticIp"), association);
                 resources.insert(id, retained("AWS::EC2::NetworkInterface", interface));
             }
             other => return Err(format!("a template cannot have a resource of type {other}; use `kitc apply`")),
@@ -385,13 +385,13 @@ impl Stack<'_> {
         if let Some(key) = self.seed_field("key") {
             instance["KeyName"] = key;
         }
-        let mut made = retained("AWS::EC2::Instance", instance);
+        let mut resource = retained("AWS::EC2::Instance", instance);
         // The first manager creates the others. It needs a route to the internet.
         let internet_dependencies = internet_dependencies(resources);
         if !internet_dependencies.is_empty() {
-            made["DependsOn"] = internet_dependencies.into();
+            resource["DependsOn"] = internet_dependencies.into();
         }
-        resources.insert("Seed".to_owned(), made);
+        resources.insert("Seed".to_owned(), resource);
         let attached =
             json!({ "Device": volumes::DEVICE, "InstanceId": { "Ref": "Seed" }, "VolumeId": { "Ref": volume } });
         resources.insert("SeedVolumeAttached".to_owned(), of_type("AWS::EC2::VolumeAttachment", attached));

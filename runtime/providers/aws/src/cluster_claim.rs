@@ -73,8 +73,8 @@ fn needs_administrator(error: ProviderError, what: &str) -> ProviderError {
 fn wrong_region(role: &str, cluster: &str, region: Option<&str>, here: &str) -> ProviderError {
     let key = tags::REGION;
     conflict(match region {
-        Some(there) => format!(
-            "cluster {cluster} is in region {there}, not in {here}. Set `region` of the provider (or AWS_REGION) to {there}, or choose \
+        Some(existing) => format!(
+            "cluster {cluster} is in region {existing}, not in {here}. Set `region` of the provider (or AWS_REGION) to {existing}, or choose \
              another name for a new cluster: names are unique in an AWS account"
         ),
         None => format!(
@@ -244,8 +244,8 @@ impl Connection {
     /// the file does not name stays.
     async fn set_boundary(&self, name: &str, spec: &Spec) -> Result<bool, ProviderError> {
         let Some(wanted) = policy::boundary_of(&spec.provider.properties) else { return Ok(false) };
-        let asked = self.iam.get_role().role_name(name).send().await;
-        let role = asked.map_err(|error| Failure::of(&error).into_provider())?.role;
+        let response = self.iam.get_role().role_name(name).send().await;
+        let role = response.map_err(|error| Failure::of(&error).into_provider())?.role;
         let has =
             role.and_then(|role| role.permissions_boundary).and_then(|boundary| boundary.permissions_boundary_arn);
         if has.as_deref() == Some(wanted) {
@@ -288,8 +288,8 @@ impl Connection {
     }
 
     async fn has_its_role(&self, name: &str) -> Result<(), ProviderError> {
-        let asked = self.iam.get_instance_profile().instance_profile_name(name).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error).into_provider())?;
+        let response = self.iam.get_instance_profile().instance_profile_name(name).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
         only_its_own(name, &answer.instance_profile.map(|profile| profile.roles).unwrap_or_default())
     }
 

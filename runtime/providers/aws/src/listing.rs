@@ -55,9 +55,9 @@ impl Connection {
         let unmanaged = self.unmanaged(uid, ips, &instances, &resources).await?;
         let machines = instances.values().filter_map(|instance| machine(instance, uid)).collect();
         let unclear = unclear(instances.values(), &volumes, uid);
-        let mut there: Vec<(Volume, bool)> = volumes.iter().filter_map(|volume| volume_of(volume, uid)).collect();
-        there.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
-        let of = |retired: bool| there.iter().filter(move |(_, is)| *is == retired).map(|(volume, _)| volume.clone());
+        let mut listed: Vec<(Volume, bool)> = volumes.iter().filter_map(|volume| volume_of(volume, uid)).collect();
+        listed.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
+        let of = |retired: bool| listed.iter().filter(move |(_, is)| *is == retired).map(|(volume, _)| volume.clone());
         let mut reading = JoinSet::new();
         for resource in resources.iter().filter(|resource| resource.is_load_balancer && resource.ready).cloned() {
             let connection = self.clone();
@@ -103,8 +103,8 @@ impl Connection {
 
     /// Returns the cluster's instances by ID. Includes terminated ones while EC2 shows them.
     async fn instances(&self, uid: &ClusterUid) -> Result<BTreeMap<String, ec2::Instance>, Failure> {
-        let asked = self.reader.describe_instances().filters(of_tag(tags::UID, uid.as_str()));
-        let mut pages = asked.into_paginator().page_size(PAGE).send();
+        let request = self.reader.describe_instances().filters(of_tag(tags::UID, uid.as_str()));
+        let mut pages = request.into_paginator().page_size(PAGE).send();
         let mut found = BTreeMap::new();
         while let Some(page) = pages.next().await {
             let page = page.map_err(|error| Failure::of(&error))?;
@@ -192,8 +192,8 @@ impl Connection {
         for some in ips.chunks(MAX_FILTER_VALUES).filter(|_| !vpcs.is_empty()) {
             let addresses = filter("addresses.private-ip-address", some.iter().map(ToString::to_string));
             let filters = vec![addresses, filter("vpc-id", vpcs.iter().map(|vpc| (*vpc).to_owned()))];
-            let asked = self.reader.describe_network_interfaces().set_filters(Some(filters));
-            let mut pages = asked.into_paginator().page_size(PAGE).send();
+            let request = self.reader.describe_network_interfaces().set_filters(Some(filters));
+            let mut pages = request.into_paginator().page_size(PAGE).send();
             while let Some(page) = pages.next().await {
                 let page = page.map_err(|error| Failure::of(&error))?;
                 for interface in page.network_interfaces.unwrap_or_default() {
@@ -221,10 +221,10 @@ impl Connection {
 
 /// Returns those of `ips` that an interface has.
 fn held_by(interface: &ec2::NetworkInterface, ips: &[IpAddr]) -> impl Iterator<Item = IpAddr> {
-    let more = interface.private_ip_addresses().iter().filter_map(|held| held.private_ip_address());
-    let held: BTreeSet<IpAddr> =
+    let more = interface.private_ip_addresses().iter().filter_map(|address| address.private_ip_address());
+    let address: BTreeSet<IpAddr> =
         interface.private_ip_address().into_iter().chain(more).filter_map(|ip| ip.parse().ok()).collect();
-    ips.iter().copied().filter(move |ip| held.contains(ip))
+    ips.iter().copied().filter(move |ip| address.contains(ip))
 }
 
 /// Describes an interface for the operator.
@@ -331,24 +331,25 @@ fn volume_of(volume: &ec2::Volume, uid: &ClusterUid) -> Option<(Volume, bool)> {
     if is_going(volume) {
         return None;
     }
-    let holder = volume.attachments().iter().find(|held| held.state() != Some(&VolumeAttachmentState::Detached));
+    let holder =
+        volume.attachments().iter().find(|attachment| attachment.state() != Some(&VolumeAttachmentState::Detached));
     let state = match (holder, volume.state()) {
-        (Some(held), _) => VolumeState::Held(Attachment {
-            machine: MachineId::from(held.instance_id()?),
-            attached: held.state() == Some(&VolumeAttachmentState::Attached),
+        (Some(attachment), _) => VolumeState::Held(Attachment {
+            machine: MachineId::from(attachment.instance_id()?),
+            attached: attachment.state() == Some(&VolumeAttachmentState::Attached),
         }),
         (None, Some(Ec2State::Creating)) => VolumeState::Creating,
         (None, Some(Ec2State::Available)) => VolumeState::Available,
         // Attached to an unknown machine: the next listing shows to which.
         _ => VolumeState::Unknown,
     };
-    let shown = Volume {
+    let listed = Volume {
         id: VolumeId::from(volume.volume_id()?),
         ownership: tags::ownership(&tags, uid)?,
         state,
         formed: tags.contains_key(tags::FORMED),
     };
-    Some((shown, tags::is_retired(&tags)))
+    Some((listed, tags::is_retired(&tags)))
 }
 
 #[cfg(test)]

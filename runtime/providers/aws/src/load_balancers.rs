@@ -49,8 +49,8 @@ impl ResourceCreation<'_> {
     pub(crate) async fn apply_load_balancer(&self, group: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let elb = &self.connection.elb;
         let arn = self.ensure_load_balancer_subnets(group, call).await?;
-        let shown = elb.describe_listeners().load_balancer_arn(&arn).send().await;
-        let mut former = shown.map_err(|error| Failure::of(&error).before_sending())?.listeners.unwrap_or_default();
+        let response = elb.describe_listeners().load_balancer_arn(&arn).send().await;
+        let mut former = response.map_err(|error| Failure::of(&error).before_sending())?.listeners.unwrap_or_default();
         let existing = self.connection.target_groups_named(group).await.map_err(Failure::before_sending)?;
         let mut used = BTreeSet::new();
         for listener in listeners(&self.instance.properties) {
@@ -200,7 +200,7 @@ impl Connection {
     /// Returns the load balancer of a security group, if it exists.
     pub(crate) async fn load_balancer(&self, group: &str) -> Result<Option<elb::LoadBalancer>, Failure> {
         match self.elb.describe_load_balancers().names(name_of(group)).send().await.map_err(|it| Failure::of(&it)) {
-            Ok(shown) => Ok(shown.load_balancers.unwrap_or_default().pop()),
+            Ok(answer) => Ok(answer.load_balancers.unwrap_or_default().pop()),
             Err(failure) if failure.is_not_found() => Ok(None),
             Err(failure) => Err(failure),
         }
@@ -220,9 +220,9 @@ impl Connection {
         let name = name_of(group);
         let deleted = || Failure::Silent(format!("{name} was deleted; applying the same file creates it again"));
         let balancer = self.load_balancer(group).await?.ok_or_else(deleted)?;
-        let shown = self.elb.describe_target_groups().set_load_balancer_arn(balancer.load_balancer_arn).send().await;
-        let shown = shown.map_err(|error| Failure::of(&error))?.target_groups.unwrap_or_default();
-        let own = shown.into_iter().filter(|it| it.target_group_name().is_some_and(|it| it.starts_with(&name)));
+        let response = self.elb.describe_target_groups().set_load_balancer_arn(balancer.load_balancer_arn).send().await;
+        let response = response.map_err(|error| Failure::of(&error))?.target_groups.unwrap_or_default();
+        let own = response.into_iter().filter(|it| it.target_group_name().is_some_and(|it| it.starts_with(&name)));
         Ok((balancer.dns_name.unwrap_or_default(), own.filter_map(|it| it.target_group_arn).collect()))
     }
 
@@ -232,8 +232,8 @@ impl Connection {
             let (dns_name, arns) = self.target_groups(group).await?;
             let mut states: BTreeMap<MachineId, Vec<TargetState>> = BTreeMap::new();
             for arn in &arns {
-                let shown = self.elb.describe_target_health().target_group_arn(arn).send().await;
-                for target in shown.map_err(|error| Failure::of(&error))?.target_health_descriptions() {
+                let response = self.elb.describe_target_health().target_group_arn(arn).send().await;
+                for target in response.map_err(|error| Failure::of(&error))?.target_health_descriptions() {
                     let Some(id) = target.target().and_then(|target| target.id()) else { continue };
                     states.entry(id.into()).or_default().push(match target.target_health().and_then(|it| it.state()) {
                         Some(TargetHealthStateEnum::Healthy) => TargetState::Healthy,

@@ -382,11 +382,12 @@ impl InstanceLaunch<'_> {
     /// True if the machine with this token was created by the same request. None if EC2 shows no such machine.
     async fn was_created(&self) -> Result<Option<bool>, Failure> {
         let by_token = filter(&format!("tag:{}", tags::TOKEN), [self.request.token.as_str().to_owned()]);
-        let asked = self.connection.reader.describe_instances().filters(by_token).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error))?;
+        let response = self.connection.reader.describe_instances().filters(by_token).send().await;
+        let answer = response.map_err(|error| Failure::of(&error))?;
         let mut machines = answer.reservations().iter().flat_map(|reservation| reservation.instances());
         let tags = machines.next().map(|instance| tags::by_name(instance.tags()));
-        Ok(tags.map(|tags| tags.get(tags::REQUEST).is_some_and(|made| made == self.request.hash.as_str())))
+        Ok(tags
+            .map(|tags| tags.get(tags::REQUEST).is_some_and(|tagged_hash| tagged_hash == self.request.hash.as_str())))
     }
 
     /// Outcome if EC2 refuses the token because another request used it: success if that request was the same.
@@ -529,12 +530,12 @@ impl Connection {
 
     /// True if the host of a machine fails EC2's status checks, or EC2 retires it.
     async fn is_on_failing_host(&self, machine: &MachineId) -> Result<bool, Failure> {
-        let asked = self.reader.describe_instance_status().instance_ids(machine.as_str()).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error))?;
-        Ok(answer.instance_statuses().iter().any(|shown| {
-            let checks = shown.system_status().and_then(|checks| checks.status());
+        let response = self.reader.describe_instance_status().instance_ids(machine.as_str()).send().await;
+        let answer = response.map_err(|error| Failure::of(&error))?;
+        Ok(answer.instance_statuses().iter().any(|instance_status| {
+            let checks = instance_status.system_status().and_then(|checks| checks.status());
             // EC2 shows a completed event for a week. Only its description says that it is completed.
-            let leaves = shown.events().iter().any(|event| {
+            let leaves = instance_status.events().iter().any(|event| {
                 let over = event.description().is_some_and(|text| text.starts_with("[Completed]"));
                 !over && matches!(event.code(), Some(EventCode::InstanceRetirement | EventCode::InstanceStop))
             });

@@ -8,9 +8,8 @@ use kit_model::{MetadataAnswer, MetadataError, MetadataQuery, MetadataSource};
 
 use crate::connection::{Connection, ambient_region};
 use crate::errors::Failure;
-use crate::instance;
 use crate::listing::filter;
-use crate::stacks;
+use crate::{instance, stacks};
 
 /// Default of the argument `vpc` of `meta.aws.subnets`.
 const ANY_VPC: &str = "*";
@@ -82,9 +81,9 @@ async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataErr
     };
     let found: Vec<(String, String)> = match question.path.as_str() {
         "vpc" => {
-            let shown =
+            let description =
                 ec2.describe_vpcs().filters(by_tag).send().await.map_err(|error| failed(Failure::of(&error)))?;
-            let vpcs = shown.vpcs.unwrap_or_default();
+            let vpcs = description.vpcs.unwrap_or_default();
             vpcs.into_iter().filter_map(|one| Some((one.vpc_id?, one.cidr_block?))).collect()
         }
         "subnets" => {
@@ -103,8 +102,8 @@ async fn network(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataErr
             subnets.into_iter().filter_map(|one| Some((one.subnet_id?, one.cidr_block?))).collect()
         }
         _ => {
-            let shown = ec2.describe_security_groups().filters(by_tag).send().await;
-            let groups = shown.map_err(|error| failed(Failure::of(&error)))?.security_groups.unwrap_or_default();
+            let description = ec2.describe_security_groups().filters(by_tag).send().await;
+            let groups = description.map_err(|error| failed(Failure::of(&error)))?.security_groups.unwrap_or_default();
             groups.into_iter().filter_map(|one| Some((one.group_id?, one.group_name.unwrap_or_default()))).collect()
         }
     };
@@ -129,9 +128,9 @@ async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError
     let (name, owner) = (argument(question, "name")?, argument(question, "owner")?);
     let region = region_of(question)?;
     let connection = Connection::to(region).await;
-    let asked = connection.reader.describe_images().owners(&owner);
-    let asked = asked.filters(filter("name", [name.clone()])).filters(filter("state", ["available".to_owned()]));
-    let mut pages = asked.into_paginator().send();
+    let request = connection.reader.describe_images().owners(&owner);
+    let request = request.filters(filter("name", [name.clone()])).filters(filter("state", ["available".to_owned()]));
+    let mut pages = request.into_paginator().send();
     let mut newest: Option<(String, String, String)> = None;
     while let Some(page) = pages.next().await {
         let page = page.map_err(|error| {
@@ -141,9 +140,9 @@ async fn image(question: &MetadataQuery) -> Result<MetadataAnswer, MetadataError
         })?;
         for image in page.images.unwrap_or_default() {
             let available = image.state == Some(ImageState::Available);
-            let (Some(id), Some(made)) = (image.image_id, image.creation_date) else { continue };
+            let (Some(id), Some(created)) = (image.image_id, image.creation_date) else { continue };
             // The ID decides between two images of the same time.
-            let candidate = (made, image.name.unwrap_or_default(), id);
+            let candidate = (created, image.name.unwrap_or_default(), id);
             if available && newest.as_ref().is_none_or(|newest| *newest < candidate) {
                 newest = Some(candidate);
             }

@@ -520,14 +520,14 @@ enum Attempt<T> {
 /// # Errors
 /// If the guard refuses it.
 async fn send_guarded<T>(call: &mut GuardedCall<'_>, sending: impl Future<Output = T>) -> Result<Attempt<T>, Outcome> {
-    let (sender, mut asked) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
+    let (sender, mut requests) = mpsc::unbounded_channel::<oneshot::Sender<bool>>();
     let mut sending = pin!(ADMISSION.scope(sender, sending));
     let mut left = false;
     let mut refused = None;
     let done = loop {
         tokio::select! {
             biased;
-            Some(answer) = asked.recv() => {
+            Some(answer) = requests.recv() => {
                 let admitted = if left {
                     // One attempt: the caller decides about retries.
                     Err(Outcome::Unknown("the request was already sent once".to_owned()))
@@ -577,8 +577,8 @@ impl HttpConnector for GuardedConnector {
         let connector = self.0.clone();
         HttpConnectorFuture::new(async move {
             let (answer, admitted) = oneshot::channel();
-            let asked = guard.is_some_and(|guard| guard.send(answer).is_ok());
-            if asked && admitted.await == Ok(true) {
+            let is_requested = guard.is_some_and(|guard| guard.send(answer).is_ok());
+            if is_requested && admitted.await == Ok(true) {
                 connector.call(request).await
             } else {
                 Err(ConnectorError::user(NotAdmitted.into()))

@@ -67,8 +67,8 @@ impl IdCache {
         );
         let mut launches = self.launches.lock().unwrap_or_else(PoisonError::into_inner);
         if !launches.is_empty() {
-            let shown: BTreeSet<&Token> = inventory.machines.iter().map(|machine| &machine.ownership.token).collect();
-            launches.retain(|token, _| !shown.contains(token));
+            let listed: BTreeSet<&Token> = inventory.machines.iter().map(|machine| &machine.ownership.token).collect();
+            launches.retain(|token, _| !listed.contains(token));
         }
     }
 
@@ -143,8 +143,8 @@ impl IdCache {
         if let Some(device) = known {
             return Ok(device);
         }
-        let asked = connection.reader.describe_images().image_ids(image).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
+        let response = connection.reader.describe_images().image_ids(image).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
         let device = answer.images().first().and_then(|image| image.root_device_name()).ok_or_else(|| {
             refused(
                 ErrorClass::Fatal,

@@ -72,8 +72,8 @@ impl Connection {
             }
             "sg" => call!(ec2.delete_security_group().group_id(id)),
             "igw" => {
-                let asked = self.reader.describe_internet_gateways().internet_gateway_ids(id).send().await;
-                let attached = match asked.map_err(|error| Failure::of(&error)) {
+                let response = self.reader.describe_internet_gateways().internet_gateway_ids(id).send().await;
+                let attached = match response.map_err(|error| Failure::of(&error)) {
                     Ok(answer) => answer.internet_gateways.unwrap_or_default(),
                     Err(failure) if failure.is_not_found() => return Ok(()),
                     Err(failure) => return Err(failure.into_provider()),
@@ -84,8 +84,8 @@ impl Connection {
                 call!(ec2.delete_internet_gateway().internet_gateway_id(id))
             }
             "rtb" => {
-                let asked = self.reader.describe_route_tables().route_table_ids(id).send().await;
-                let tables = match asked.map_err(|error| Failure::of(&error)) {
+                let response = self.reader.describe_route_tables().route_table_ids(id).send().await;
+                let tables = match response.map_err(|error| Failure::of(&error)) {
                     Ok(answer) => answer.route_tables.unwrap_or_default(),
                     Err(failure) if failure.is_not_found() => return Ok(()),
                     Err(failure) => return Err(failure.into_provider()),
@@ -99,9 +99,9 @@ impl Connection {
             "eni" => {
                 // The Elastic IP existed before the cluster, and stays in the account.
                 let by_interface = filter("network-interface-id", [id.to_owned()]);
-                let asked = self.reader.describe_addresses().filters(by_interface).send().await;
-                let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
-                for association in there.addresses().iter().filter_map(|address| address.association_id()) {
+                let response = self.reader.describe_addresses().filters(by_interface).send().await;
+                let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+                for association in answer.addresses().iter().filter_map(|address| address.association_id()) {
                     call!(ec2.disassociate_address().association_id(association))?;
                 }
                 call!(ec2.delete_network_interface().network_interface_id(id))

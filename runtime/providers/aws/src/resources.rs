@@ -57,16 +57,16 @@ impl ResourceCreation<'_> {
     /// Creates the resource, finishes an earlier attempt, or changes an existing one.
     pub(crate) async fn run(&self, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
         let resources = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
-        let id = match resources.into_iter().find(|there| there.mark.address == *self.address) {
+        let id = match resources.into_iter().find(|existing| existing.mark.address == *self.address) {
             // The operator corrected the file after AWS refused a part of it, such as a certificate.
-            Some(there) if there.mark.content != *self.content && !there.ready => {
-                self.change(&there.id, call).await?;
-                return self.mark_ready(&there.id, call).await;
+            Some(existing) if existing.mark.content != *self.content && !existing.ready => {
+                self.change(&existing.id, call).await?;
+                return self.mark_ready(&existing.id, call).await;
             }
-            Some(there) if self.changes && there.ready => return self.change(&there.id, call).await,
-            Some(there) if there.mark.content != *self.content => return Err(self.is_fixed(&there.id)),
-            Some(there) if there.ready => return Ok(()),
-            Some(there) => there.id,
+            Some(existing) if self.changes && existing.ready => return self.change(&existing.id, call).await,
+            Some(existing) if existing.mark.content != *self.content => return Err(self.is_fixed(&existing.id)),
+            Some(existing) if existing.ready => return Ok(()),
+            Some(existing) => existing.id,
             None => self.create(call).await?,
         };
         self.finish(&id, call).await?;
@@ -102,8 +102,8 @@ impl ResourceCreation<'_> {
             "aws.Vpc" => {
                 let request = ec2.create_vpc().cidr_block(field("cidr"));
                 let request = request.tag_specifications(tags::specification(ResourceType::Vpc, self.tags()?));
-                let made = sent(call, request.send()).await?;
-                let id = id_of(made.vpc.and_then(|vpc| vpc.vpc_id))?;
+                let created = sent(call, request.send()).await?;
+                let id = id_of(created.vpc.and_then(|vpc| vpc.vpc_id))?;
                 self.only_one(id, call).await
             }
             "aws.Subnet" => {
@@ -112,22 +112,22 @@ impl ResourceCreation<'_> {
                 let request = request
                     .set_availability_zone(self.zone().await?)
                     .tag_specifications(tags::specification(ResourceType::Subnet, self.tags()?));
-                let made = sent(call, request.send()).await?;
-                id_of(made.subnet.and_then(|subnet| subnet.subnet_id))
+                let created = sent(call, request.send()).await?;
+                id_of(created.subnet.and_then(|subnet| subnet.subnet_id))
             }
             "aws.InternetGateway" => {
                 let specification = tags::specification(ResourceType::InternetGateway, self.tags()?);
                 let request = ec2.create_internet_gateway().tag_specifications(specification);
-                let made = sent(call, request.send()).await?;
-                let id = id_of(made.internet_gateway.and_then(|gateway| gateway.internet_gateway_id))?;
+                let created = sent(call, request.send()).await?;
+                let id = id_of(created.internet_gateway.and_then(|gateway| gateway.internet_gateway_id))?;
                 self.only_one(id, call).await
             }
             "aws.RouteTable" => {
                 let vpc = self.reference("vpc").await?;
                 let request = ec2.create_route_table().client_token(self.token_in(&vpc)).vpc_id(vpc);
                 let specification = tags::specification(ResourceType::RouteTable, self.tags()?);
-                let made = sent(call, request.tag_specifications(specification).send()).await?;
-                let id = id_of(made.route_table.and_then(|table| table.route_table_id))?;
+                let created = sent(call, request.tag_specifications(specification).send()).await?;
+                let id = id_of(created.route_table.and_then(|table| table.route_table_id))?;
                 self.only_one(id, call).await
             }
             "aws.NatGateway" => {
@@ -139,8 +139,8 @@ impl ResourceCreation<'_> {
                     .client_token(self.token_in(&vpc))
                     .vpc_id(vpc)
                     .tag_specifications(tags::specification(ResourceType::Natgateway, self.tags()?));
-                let made = sent(call, request.send()).await?;
-                id_of(made.nat_gateway.and_then(|gateway| gateway.nat_gateway_id))
+                let created = sent(call, request.send()).await?;
+                id_of(created.nat_gateway.and_then(|gateway| gateway.nat_gateway_id))
             }
             "aws.SecurityGroup" | LOAD_BALANCER => {
                 let fields = &self.instance.properties;
@@ -167,8 +167,8 @@ impl ResourceCreation<'_> {
                     .set_groups(Some(groups))
                     .private_ip_address(field("ip"))
                     .tag_specifications(tags::specification(ResourceType::NetworkInterface, self.tags()?));
-                let made = sent(call, request.send()).await?;
-                id_of(made.network_interface.and_then(|interface| interface.network_interface_id))
+                let created = sent(call, request.send()).await?;
+                id_of(created.network_interface.and_then(|interface| interface.network_interface_id))
             }
             other => {
                 let why = format!("this version of kitc cannot create a resource of type {other}");
@@ -205,8 +205,9 @@ impl ResourceCreation<'_> {
     /// Resolves duplicates, which two operators or a repeated request can create: the first one stays, and the new one, which is still empty,
     /// is deleted. Returns the ID that stays.
     async fn only_one(&self, id: String, call: &mut GuardedCall<'_>) -> Result<String, Outcome> {
-        let there = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
-        let first = there.into_iter().find(|there| there.mark.address == *self.address).map(|there| there.id);
+        let existing = self.connection.resources(self.uid).await.map_err(Failure::before_sending)?;
+        let first =
+            existing.into_iter().find(|existing| existing.mark.address == *self.address).map(|existing| existing.id);
         match first.filter(|first| *first < id) {
             None => Ok(id),
             Some(first) => {
@@ -259,8 +260,8 @@ impl ResourceCreation<'_> {
             };
             done(call, request.send()).await?;
         }
-        let asked = self.connection.reader.describe_route_tables().route_table_ids(id).send().await;
-        let tables = asked.map_err(|error| Failure::of(&error).before_sending())?;
+        let response = self.connection.reader.describe_route_tables().route_table_ids(id).send().await;
+        let tables = response.map_err(|error| Failure::of(&error).before_sending())?;
         let associated: Vec<&str> = tables
             .route_tables()
             .iter()
@@ -314,8 +315,8 @@ impl ResourceCreation<'_> {
 
     /// Closes all ports that the file does not open.
     async fn close_ports(&self, id: &str, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let asked = self.connection.reader.describe_security_groups().group_ids(id).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
+        let response = self.connection.reader.describe_security_groups().group_ids(id).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
         let open =
             answer.security_groups().iter().flat_map(|group| group.ip_permissions()).flat_map(IngressRule::all_of);
         let wanted = self.ports(id);
@@ -335,8 +336,8 @@ impl ResourceCreation<'_> {
         match send_request(call, associate.allow_reassociation(false).send()).await? {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("Resource.AlreadyAssociated") => {
-                let asked = self.connection.reader.describe_addresses().allocation_ids(elastic_ip).send().await;
-                let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
+                let response = self.connection.reader.describe_addresses().allocation_ids(elastic_ip).send().await;
+                let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
                 let holder = answer.addresses().iter().find_map(|address| address.network_interface_id());
                 if holder == Some(id) {
                     return Ok(());
@@ -392,13 +393,13 @@ impl ResourceCreation<'_> {
 
     /// Waits until a NAT gateway can be used, which takes two minutes.
     async fn is_available(&self, id: &str) -> Result<(), Outcome> {
-        let asked = self.connection.reader.describe_nat_gateways().nat_gateway_ids(id).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
-        let shown = answer.nat_gateways().first();
-        match shown.and_then(|gateway| gateway.state()) {
+        let response = self.connection.reader.describe_nat_gateways().nat_gateway_ids(id).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+        let nat_gateway = answer.nat_gateways().first();
+        match nat_gateway.and_then(|gateway| gateway.state()) {
             Some(NatGatewayState::Available) => Ok(()),
             Some(NatGatewayState::Failed) => {
-                let why = shown.and_then(|gateway| gateway.failure_message()).unwrap_or("EC2 gives no reason");
+                let why = nat_gateway.and_then(|gateway| gateway.failure_message()).unwrap_or("EC2 gives no reason");
                 let why =
                     format!("NAT gateway {id} cannot be created: {why}. Delete it, and run the same command again");
                 Err(refused(ErrorClass::Conflict, "NatGatewayFailed", why))

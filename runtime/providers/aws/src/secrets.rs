@@ -33,7 +33,7 @@ impl Connection {
             return Err(failed("SecretsTooLong", why));
         }
         let name = name(cluster);
-        let made = self
+        let created = self
             .secrets
             .create_secret()
             .name(&name)
@@ -41,7 +41,7 @@ impl Connection {
                 "Secrets for the first manager of the Kit cluster {cluster}; deleted once its Swarm has them"
             ))
             .secret_binary(Blob::new(json.to_vec()));
-        match made.send().await.map_err(|error| Failure::of(&error)) {
+        match created.send().await.map_err(|error| Failure::of(&error)) {
             Ok(_) => Ok(()),
             Err(failure) if failure.is("ResourceExistsException") => {
                 let put = self.secrets.put_secret_value().secret_id(&name).secret_binary(Blob::new(json.to_vec()));

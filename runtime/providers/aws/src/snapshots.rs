@@ -32,12 +32,13 @@ impl SnapshotRequest<'_> {
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
         let acts = &self.connection.writer;
-        let shown = self.connection.tagged_snapshots(self.uid, self.address).await.map_err(Failure::before_sending)?;
-        let is_own = |shown: &&ec2::Snapshot| {
-            shown.volume_id() == Some(self.volume.as_str())
-                && !shown.tags().iter().any(|tag| tag.key() == Some(tags::TOKEN))
+        let existing =
+            self.connection.tagged_snapshots(self.uid, self.address).await.map_err(Failure::before_sending)?;
+        let is_own = |existing: &&ec2::Snapshot| {
+            existing.volume_id() == Some(self.volume.as_str())
+                && !existing.tags().iter().any(|tag| tag.key() == Some(tags::TOKEN))
         };
-        let snapshots: Vec<Snapshot> = shown.iter().filter(is_own).filter_map(snapshot).collect();
+        let snapshots: Vec<Snapshot> = existing.iter().filter(is_own).filter_map(snapshot).collect();
         let recent = snapshots.first().map(|last| last.at_wall_ms).filter(|at| *at > since_wall_ms);
         let at_wall_ms = match recent {
             Some(at_wall_ms) => Some(at_wall_ms),
@@ -78,19 +79,19 @@ impl Connection {
             filter(&format!("tag:{}", tags::ADDRESS), [address.as_str().to_owned()]),
             filter("status", ["pending", "completed"].map(str::to_owned)),
         ];
-        let asked = self.reader.describe_snapshots().owner_ids("self").set_filters(Some(filters.into()));
-        let found = asked.into_paginator().items().send().collect::<Result<Vec<_>, _>>().await;
+        let request = self.reader.describe_snapshots().owner_ids("self").set_filters(Some(filters.into()));
+        let found = request.into_paginator().items().send().collect::<Result<Vec<_>, _>>().await;
         let mut found = found.map_err(|error| Failure::of(&error))?;
-        found.sort_by_key(|shown| (Reverse(shown.start_time().and_then(wall_ms)), shown.snapshot_id.clone()));
+        found.sort_by_key(|snapshot| (Reverse(snapshot.start_time().and_then(wall_ms)), snapshot.snapshot_id.clone()));
         Ok(found)
     }
 }
 
-fn snapshot(shown: &ec2::Snapshot) -> Option<Snapshot> {
+fn snapshot(described: &ec2::Snapshot) -> Option<Snapshot> {
     Some(Snapshot {
-        id: SnapshotId::from(shown.snapshot_id()?),
-        volume: VolumeId::from(shown.volume_id()?),
-        at_wall_ms: shown.start_time().and_then(wall_ms)?,
-        complete: shown.state() == Some(&SnapshotState::Completed),
+        id: SnapshotId::from(described.snapshot_id()?),
+        volume: VolumeId::from(described.volume_id()?),
+        at_wall_ms: described.start_time().and_then(wall_ms)?,
+        complete: described.state() == Some(&SnapshotState::Completed),
     })
 }

@@ -18,7 +18,7 @@ pub(crate) async fn look_up(path: &str, question: &MetadataQuery) -> Result<Meta
     let config = aws_config::defaults(BehaviorVersion::latest()).region(Region::new(region.to_owned()));
     let client = aws_sdk_cloudformation::Client::new(&config.http_client(http()).load().await);
     let by = format!("CloudFormation stack {stack} in {region}");
-    let shown = match client.describe_stacks().stack_name(&stack).send().await {
+    let described = match client.describe_stacks().stack_name(&stack).send().await {
         Ok(answer) => answer.stacks.unwrap_or_default().into_iter().next(),
         Err(error) => match Failure::of(&error) {
             failure if failure.is(INVALID) => return Ok(MetadataAnswer::absent(failure.into_provider().message)),
@@ -29,17 +29,17 @@ pub(crate) async fn look_up(path: &str, question: &MetadataQuery) -> Result<Meta
             }
         },
     };
-    let Some(shown) = shown else {
+    let Some(described) = described else {
         return Ok(MetadataAnswer::absent(format!("no stack {stack} in {region}")));
     };
     let found = match path {
         "output" => {
-            let outputs = shown.outputs.unwrap_or_default().into_iter();
+            let outputs = described.outputs.unwrap_or_default().into_iter();
             outputs.filter(|output| output.output_key() == Some(&name)).find_map(|output| output.output_value)
         }
         "parameter" => {
-            let parameters = shown.parameters.unwrap_or_default().into_iter();
-            let mut asked = parameters.filter(|parameter| parameter.parameter_key() == Some(&name));
+            let parameters = described.parameters.unwrap_or_default().into_iter();
+            let mut matching = parameters.filter(|parameter| parameter.parameter_key() == Some(&name));
             // For a parameter of an SSM type, the resolved value is the one that the stack uses.
             asked.find_map(|parameter| parameter.resolved_value.or(parameter.parameter_value))
         }

@@ -69,9 +69,9 @@ impl IdCache {
         {
             return Ok(found);
         }
-        let shown = connection.subnets(filters).await.map_err(Failure::before_sending)?;
-        let found = wanted(&shown);
-        self.subnets.lock().unwrap_or_else(PoisonError::into_inner).insert(network, (Instant::now(), shown));
+        let described = connection.subnets(filters).await.map_err(Failure::before_sending)?;
+        let found = wanted(&described);
+        self.subnets.lock().unwrap_or_else(PoisonError::into_inner).insert(network, (Instant::now(), described));
         if found.is_empty() {
             let what = ip.map_or("a subnet of the network".to_owned(), |ip| format!("the subnet of {ip}"));
             return Err(refused(ErrorClass::NotYet, "NoSuchResource", format!("EC2 does not show {what} yet")));

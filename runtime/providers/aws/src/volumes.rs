@@ -124,9 +124,9 @@ pub(crate) fn serial(volume: &str) -> String {
 }
 
 /// True if EC2's answer has only this machine, and shows it as terminated.
-fn has_ended<'a>(shown: impl IntoIterator<Item = &'a ec2::Instance>, machine: &MachineId) -> bool {
-    let shown: Vec<&ec2::Instance> = shown.into_iter().collect();
-    matches!(shown.as_slice(), [one]
+fn has_ended<'a>(instances: impl IntoIterator<Item = &'a ec2::Instance>, machine: &MachineId) -> bool {
+    let instances: Vec<&ec2::Instance> = instances.into_iter().collect();
+    matches!(instances.as_slice(), [one]
         if one.instance_id() == Some(machine.as_str())
             && state(one.state().and_then(|state| state.name())).is_terminal())
 }
@@ -147,7 +147,7 @@ pub(crate) async fn of_member(
 
 /// Returns the member's volume among `volumes`. Retired and deleted ones do not count.
 fn current_volume(volumes: &[ec2::Volume], uid: &ClusterUid) -> Option<MemberVolume> {
-    let kept = volumes.iter().filter_map(|volume| {
+    let own_volumes = volumes.iter().filter_map(|volume| {
         let tags: Tags = tags::by_name(volume.tags());
         let ours = tags::ownership(&tags, uid).is_some() && !tags::is_retired(&tags) && !is_going(volume);
         let id = VolumeId::from(volume.volume_id()?);
@@ -195,8 +195,8 @@ impl Connection {
         let (iops, throughput) = if kind == VolumeType::Gp3 { (Some(3000), Some(125)) } else { (None, None) };
         let (iops, throughput) = (int(properties, "iops").or(iops), int(properties, "throughput").or(throughput));
         let by_id = filter("volume-id", [volume.as_str().to_owned()]);
-        let asked = self.reader.describe_volumes_modifications().filters(by_id).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
+        let response = self.reader.describe_volumes_modifications().filters(by_id).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
         let has_succeeded =
             |last: &&ec2::VolumeModification| last.modification_state() != Some(&VolumeModificationState::Failed);
         let (size, had_kind, had_iops, had_throughput) =
@@ -206,15 +206,15 @@ impl Connection {
                     (last.target_size(), kind, last.target_iops(), last.target_throughput())
                 }
                 None => {
-                    let asked = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
-                    let answer = asked.map_err(|error| Failure::of(&error).before_sending())?;
-                    let shown = answer.volumes().first();
-                    let kind = shown.and_then(|shown| shown.volume_type()).cloned();
+                    let response = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
+                    let answer = response.map_err(|error| Failure::of(&error).before_sending())?;
+                    let described = answer.volumes().first();
+                    let kind = described.and_then(|described| described.volume_type()).cloned();
                     (
-                        shown.and_then(ec2::Volume::size),
+                        described.and_then(ec2::Volume::size),
                         kind,
-                        shown.and_then(ec2::Volume::iops),
-                        shown.and_then(ec2::Volume::throughput),
+                        described.and_then(ec2::Volume::iops),
+                        described.and_then(ec2::Volume::throughput),
                     )
                 }
             };
@@ -236,8 +236,8 @@ impl Connection {
         machine: &MachineId,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let asked = self.reader.describe_instances().instance_ids(machine.as_str()).send().await;
-        let ended = match asked.map_err(|error| Failure::of(&error)) {
+        let response = self.reader.describe_instances().instance_ids(machine.as_str()).send().await;
+        let ended = match response.map_err(|error| Failure::of(&error)) {
             Ok(answer) => {
                 let machines = answer.reservations().iter().flat_map(|reservation| reservation.instances());
                 has_ended(machines, machine)
@@ -279,13 +279,14 @@ impl Connection {
 
     /// Returns the machines to which a volume is attached. None if EC2 does not show the volume.
     async fn holders(&self, volume: &VolumeId) -> Result<Option<Vec<MachineId>>, Failure> {
-        let asked = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
-        let answer = asked.map_err(|error| Failure::of(&error))?;
-        let shown = answer.volumes().iter().find(|shown| shown.volume_id() == Some(volume.as_str()));
-        Ok(shown.map(|shown| {
-            let held = shown.attachments().iter();
-            let held = held.filter(|held| held.state() != Some(&VolumeAttachmentState::Detached));
-            held.filter_map(|held| held.instance_id()).map(MachineId::from).collect()
+        let response = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
+        let answer = response.map_err(|error| Failure::of(&error))?;
+        let described = answer.volumes().iter().find(|described| described.volume_id() == Some(volume.as_str()));
+        Ok(described.map(|described| {
+            let attachments = described.attachments().iter();
+            let attachments =
+                attachments.filter(|attachments| attachments.state() != Some(&VolumeAttachmentState::Detached));
+            attachments.filter_map(|attachments| attachments.instance_id()).map(MachineId::from).collect()
         }))
     }
 
@@ -296,14 +297,15 @@ impl Connection {
         volume: &VolumeId,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), ProviderError> {
-        let asked = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
+        let response = self.reader.describe_volumes().volume_ids(volume.as_str()).send().await;
         let none = || failed("NoSuchVolume", format!("the cluster has no volume {volume}"));
-        let answer = match asked.map_err(|error| Failure::of(&error)) {
+        let answer = match response.map_err(|error| Failure::of(&error)) {
             Ok(answer) => answer,
             Err(failure) if failure.is_not_found() => return Err(none()),
             Err(failure) => return Err(failure.into_provider()),
         };
-        let ours = answer.volumes().iter().any(|there| tags::ownership(&tags::by_name(there.tags()), uid).is_some());
+        let ours =
+            answer.volumes().iter().any(|described| tags::ownership(&tags::by_name(described.tags()), uid).is_some());
         if !ours {
             return Err(none());
         }

@@ -65,12 +65,12 @@ impl DockerProvider {
                 let _ = stdin.shutdown().await;
             }
             while let Some(piece) = output.next().await {
-                let (kept, piece) = match piece.map_err(|error| engine.error(error))? {
+                let (buffer, piece) = match piece.map_err(|error| engine.error(error))? {
                     LogOutput::StdErr { message } => (&mut error_output, message),
                     other => (&mut printed, other.into_bytes()),
                 };
-                if kept.len() < MAX_OUTPUT_BYTES {
-                    kept.extend_from_slice(&piece);
+                if buffer.len() < MAX_OUTPUT_BYTES {
+                    buffer.extend_from_slice(&piece);
                 }
             }
         }

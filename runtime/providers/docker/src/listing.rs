@@ -63,7 +63,7 @@ fn inventory(
         })
         .collect();
     data.sort_by(|a, b| a.id.cmp(&b.id));
-    let (retired, kept) =
+    let (retired, active) =
         data.into_iter().partition(|volume| records::has_record(volumes, RETIRED, volume.id.as_str()));
     let mut resources: Vec<LiveResource> = networks
         .iter()
@@ -77,7 +77,7 @@ fn inventory(
     let unmanaged = ips.iter().filter_map(|ip| other(containers, uid, *ip)).collect();
     Inventory {
         machines,
-        volumes: kept,
+        volumes: active,
         retired,
         resources,
         unmanaged,
@@ -134,7 +134,8 @@ pub(crate) fn other(containers: &[ContainerSummary], uid: &ClusterUid, ip: IpAdd
     let foreign = |container: &&ContainerSummary| {
         container.labels.as_ref().is_none_or(|labels| labels::ownership(labels, uid).is_none())
     };
-    let holder = containers.iter().filter(foreign).find(|container| held_ips(container).any(|held| held == ip))?;
+    let holder =
+        containers.iter().filter(foreign).find(|container| held_ips(container).any(|address| address == ip))?;
     Some(UnmanagedResource { ip, what: what(holder) })
 }
 

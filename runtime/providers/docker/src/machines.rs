@@ -93,15 +93,15 @@ impl Engine {
             &Creation { seed_files: SeedFiles { setup: setup.as_deref(), ..creation.seed_files }, ..*creation };
         for _ in 0..MAX_CHOICES {
             let containers = self.containers().await.map_err(EngineError::into_outcome)?;
-            let made = containers.iter().find(|container| {
+            let existing = containers.iter().find(|container| {
                 container.labels.as_ref().is_some_and(|labels| {
                     labels::ownership(labels, uid).is_some_and(|ownership| ownership.token == request.token)
                 })
             });
-            if let Some(made) = made {
-                let labels = made.labels.clone().unwrap_or_default();
+            if let Some(existing) = existing {
+                let labels = existing.labels.clone().unwrap_or_default();
                 same_request(&labels, request)?;
-                let id = machine_id(made.id.as_deref());
+                let id = machine_id(existing.id.as_deref());
                 return self.finish(&id, creation, call).await;
             }
             if self.is_ended(uid, request).await? {
@@ -137,13 +137,13 @@ impl Engine {
         let networks = self.networks(uid).await.map_err(EngineError::into_outcome)?;
         let live = |address: &str| {
             let address = address.strip_suffix(".id")?;
-            let at = |labels: &Labels| labels.get(labels::ADDRESS).is_some_and(|made| made == address);
+            let at = |labels: &Labels| labels.get(labels::ADDRESS).is_some_and(|label| label == address);
             networks.iter().find(|network| network.labels.as_ref().is_some_and(at))?.id.clone()
         };
-        let wrong =
+        let invalid_script =
             |why: String| refused(ErrorClass::Fatal, "InvalidScript", format!("the setup script cannot run: {why}"));
-        let script = script.resolve(&live).map_err(|why| wrong(why.to_string()))?;
-        serde_json::to_string(&Value::Script(Box::new(script))).map_err(|error| wrong(error.to_string()))
+        let script = script.resolve(&live).map_err(|why| invalid_script(why.to_string()))?;
+        serde_json::to_string(&Value::Script(Box::new(script))).map_err(|error| invalid_script(error.to_string()))
     }
 
     /// Creates and starts the container. If its IP address is in use, it never ran and is removed again.
@@ -162,23 +162,23 @@ impl Engine {
         let booting = booting.ok_or_else(|| no_such_image(fields.image))?;
         let mut body = body(creation, fields, network, volume, ip);
         booting.arrange(&mut body);
-        let made = loop {
+        let created = loop {
             let options = CreateContainerOptionsBuilder::new().name(&name).build();
             let connection = self.connect().await.map_err(EngineError::into_outcome)?;
             call.check_lease()?;
-            let made = connection.create_container(Some(options), body.clone()).await;
-            let made = made.map_err(|error| self.error(error));
+            let created = connection.create_container(Some(options), body.clone()).await;
+            let created = created.map_err(|error| self.error(error));
             // Each attempt asks for fewer capabilities, so the loop ends.
-            let asks_for_less = match (&made, &mut body.host_config) {
+            let asks_for_less = match (&created, &mut body.host_config) {
                 (Err(EngineError::Answered(400, message)), Some(host)) => privileges::take_back_unknown(host, message),
                 _ => false,
             };
             if !asks_for_less {
-                break made;
+                break created;
             }
         };
-        let id = match made {
-            Ok(made) => machine_id(Some(&made.id)),
+        let id = match created {
+            Ok(created) => machine_id(Some(&created.id)),
             Err(EngineError::Answered(409, _)) => return self.name_in_use(&name, creation, call).await,
             Err(EngineError::Answered(404, _)) => return Err(no_such_image(fields.image)),
             Err(error) => return Err(error.into_outcome()),
@@ -214,24 +214,24 @@ impl Engine {
         creation: &Creation<'_>,
         call: &mut GuardedCall<'_>,
     ) -> Result<Start, Outcome> {
-        let Some(there) = self.container(name).await.map_err(EngineError::into_outcome)? else {
+        let Some(container) = self.container(name).await.map_err(EngineError::into_outcome)? else {
             return Err(refused(
                 ErrorClass::NotYet,
                 "NameInUse",
                 format!("container {name} is being created or removed"),
             ));
         };
-        let labels = labels_of(&there);
+        let labels = labels_of(&container);
         match labels::ownership(&labels, creation.uid) {
             Some(ownership) if ownership.token == creation.request.token => {
                 same_request(&labels, creation.request)?;
-                let id = machine_id(there.id.as_deref());
+                let id = machine_id(container.id.as_deref());
                 self.finish(&id, creation, call).await.map(|()| Start::Done)
             }
             Some(ownership) => Err(refused(
                 ErrorClass::Conflict,
                 "MachineExists",
-                format!("{} already has container {}", ownership.address, machine_id(there.id.as_deref())),
+                format!("{} already has container {}", ownership.address, machine_id(container.id.as_deref())),
             )),
             None => Err(refused(
                 ErrorClass::Conflict,
@@ -243,13 +243,15 @@ impl Engine {
 
     /// Starts a container that an earlier call with the same token created.
     async fn finish(&self, id: &MachineId, creation: &Creation<'_>, call: &mut GuardedCall<'_>) -> Result<(), Outcome> {
-        let Some(there) = self.container(id.as_str()).await.map_err(EngineError::into_outcome)? else { return Ok(()) };
-        if status(&there) != Some(State::CREATED) {
+        let Some(container) = self.container(id.as_str()).await.map_err(EngineError::into_outcome)? else {
+            return Ok(());
+        };
+        if status(&container) != Some(State::CREATED) {
             return Ok(());
         }
         match self.start(id, &creation.request.boot, creation.seed_files, call).await? {
             Start::Done => Ok(()),
-            Start::AddressInUse => Err(self.address_of_in_use(&there, creation.uid).await),
+            Start::AddressInUse => Err(self.address_of_in_use(&container, creation.uid).await),
         }
     }
 
@@ -345,12 +347,12 @@ impl Engine {
         seed_files: SeedFiles<'_>,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let there = self.machine(uid, machine).await?;
-        let started = match status(&there) {
+        let container = self.machine(uid, machine).await?;
+        let started = match status(&container) {
             Some(State::RUNNING | State::RESTARTING | State::PAUSED) => return Ok(()),
             Some(State::EXITED) => self.run(machine, call).await?,
             Some(State::CREATED) => {
-                let labels = labels_of(&there);
+                let labels = labels_of(&container);
                 let boot = labels.get(labels::BOOT).and_then(|text| serde_json::from_str::<BootDocument>(text).ok());
                 let Some(boot) = boot else {
                     let why = format!("container {machine} has no valid boot document");
@@ -365,7 +367,7 @@ impl Engine {
         };
         match started {
             Start::Done => Ok(()),
-            Start::AddressInUse => Err(self.address_of_in_use(&there, uid).await),
+            Start::AddressInUse => Err(self.address_of_in_use(&container, uid).await),
         }
     }
 
@@ -375,8 +377,8 @@ impl Engine {
         machine: &MachineId,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let there = self.machine(uid, machine).await?;
-        match status(&there) {
+        let container = self.machine(uid, machine).await?;
+        match status(&container) {
             Some(State::RUNNING | State::PAUSED) => {}
             other => return Err(wrong_state(machine, other)),
         }
@@ -386,7 +388,7 @@ impl Engine {
         let done = connection.restart_container(machine.as_str(), Some(options)).await;
         match done.map_err(|error| self.error(error)) {
             Ok(()) => Ok(()),
-            Err(error) if error.is_address_in_use() => Err(self.address_of_in_use(&there, uid).await),
+            Err(error) if error.is_address_in_use() => Err(self.address_of_in_use(&container, uid).await),
             Err(error) => Err(error.into_outcome()),
         }
     }
@@ -397,11 +399,11 @@ impl Engine {
         machine: &MachineId,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let Some(there) = self.container(machine.as_str()).await.map_err(EngineError::into_outcome)? else {
+        let Some(container) = self.container(machine.as_str()).await.map_err(EngineError::into_outcome)? else {
             return Ok(());
         };
-        let labels = labels_of(&there);
-        let ownership = ours(&there, &labels, uid, machine)?;
+        let labels = labels_of(&container);
+        let ownership = ours(&container, &labels, uid, machine)?;
         call.check_lease()?;
         self.note_ended(machine, &ownership, &labels).await.map_err(EngineError::into_outcome)?;
         call.check_lease()?;
@@ -413,11 +415,13 @@ impl Engine {
     /// Removes a container that never ran. Returns false if it ran: then it stays.
     async fn take_back(&self, id: &MachineId) -> Result<bool, EngineError> {
         match self.container(id.as_str()).await? {
-            Some(there) if status(&there) == Some(State::CREATED) => match self.remove_container(id, false).await {
-                // Docker refuses to remove a running container.
-                Err(EngineError::Answered(409, _)) => Ok(false),
-                done => done.map(|()| true),
-            },
+            Some(container) if status(&container) == Some(State::CREATED) => {
+                match self.remove_container(id, false).await {
+                    // Docker refuses to remove a running container.
+                    Err(EngineError::Answered(409, _)) => Ok(false),
+                    done => done.map(|()| true),
+                }
+            }
             Some(_) => Ok(false),
             None => Ok(true),
         }
@@ -442,10 +446,10 @@ impl Engine {
 
     /// Returns the container with this ID. It must be a machine of the cluster.
     async fn machine(&self, uid: &ClusterUid, machine: &MachineId) -> Result<ContainerInspectResponse, Outcome> {
-        let there = self.container(machine.as_str()).await.map_err(EngineError::into_outcome)?;
-        let there = there.ok_or_else(|| no_such(machine))?;
-        ours(&there, &labels_of(&there), uid, machine)?;
-        Ok(there)
+        let container = self.container(machine.as_str()).await.map_err(EngineError::into_outcome)?;
+        let container = container.ok_or_else(|| no_such(machine))?;
+        ours(&container, &labels_of(&container), uid, machine)?;
+        Ok(container)
     }
 
     /// True if the machine with the request's token was terminated.
@@ -462,12 +466,12 @@ impl Engine {
     async fn network_of(&self, uid: &ClusterUid, address: &str) -> Result<MachineNetwork, Outcome> {
         let networks = self.networks(uid).await.map_err(EngineError::into_outcome)?;
         let at = |network: &&bollard::models::Network| {
-            network.labels.as_ref().and_then(|labels| labels.get(labels::ADDRESS)).is_some_and(|made| made == address)
+            network.labels.as_ref().and_then(|labels| labels.get(labels::ADDRESS)).is_some_and(|label| label == address)
         };
-        let there = networks.iter().find(at);
-        let there = there
+        let existing = networks.iter().find(at);
+        let existing = existing
             .ok_or_else(|| refused(ErrorClass::NotYet, "NoSuchNetwork", format!("{address} does not exist yet")))?;
-        machine_network(there)
+        machine_network(existing)
             .ok_or_else(|| refused(ErrorClass::Fatal, "InvalidNetwork", format!("{address} has no IPv4 subnet")))
     }
 
@@ -505,7 +509,7 @@ impl Engine {
             Some(other) => other.what,
             None => containers
                 .iter()
-                .find(|container| listing::held_ips(container).any(|held| held == ip))
+                .find(|container| listing::held_ips(container).any(|address| address == ip))
                 .map_or_else(|| "an unknown container".to_owned(), listing::describe_machine),
         };
         refused(ErrorClass::Conflict, "AddressInUse", format!("IP address {ip} is in use by {who}"))
@@ -577,35 +581,35 @@ fn no_such_image(image: &str) -> Outcome {
 }
 
 fn fields_of(request: &MachineRequest) -> Result<Fields<'_>, CallError> {
-    let wrong = |why: String| refusal(ErrorClass::Fatal, "InvalidMachine", why);
+    let invalid = |why: String| refusal(ErrorClass::Fatal, "InvalidMachine", why);
     let machine = &request.machine;
     if machine.kind != MACHINE {
-        return Err(wrong(format!("{}: expected {MACHINE}, found {}", request.address, machine.kind)));
+        return Err(invalid(format!("{}: expected {MACHINE}, found {}", request.address, machine.kind)));
     }
     let field = |name: &str| machine.properties.get(name).filter(|value| **value != Value::Null);
-    let image = field("image").and_then(Value::as_str).ok_or_else(|| wrong("`image` is missing".to_owned()))?;
+    let image = field("image").and_then(Value::as_str).ok_or_else(|| invalid("`image` is missing".to_owned()))?;
     let network = match field("network") {
         Some(Value::Ref(address)) => address.as_str(),
-        _ => return Err(wrong("`network`: expected a reference to a network".to_owned())),
+        _ => return Err(invalid("`network`: expected a reference to a network".to_owned())),
     };
     let memory = match field("memory") {
         None => None,
         Some(value) => {
             let bytes =
                 value.as_str().and_then(|text| parse_bytes(text).ok()).and_then(|bytes| i64::try_from(bytes).ok());
-            Some(bytes.ok_or_else(|| wrong("`memory`: expected a size, such as 2GiB".to_owned()))?)
+            Some(bytes.ok_or_else(|| invalid("`memory`: expected a size, such as 2GiB".to_owned()))?)
         }
     };
     let setup = match field("setup") {
         None => None,
         Some(Value::Script(script)) => Some(&**script),
-        Some(_) => return Err(wrong("`setup`: expected a script".to_owned())),
+        Some(_) => return Err(invalid("`setup`: expected a script".to_owned())),
     };
     let mut labels = Labels::new();
     for (name, value) in field("labels").and_then(Value::as_map).into_iter().flatten() {
-        let text = value.as_str().ok_or_else(|| wrong(format!("label \"{name}\": expected a string")))?;
+        let text = value.as_str().ok_or_else(|| invalid(format!("label \"{name}\": expected a string")))?;
         if name.starts_with(labels::PREFIX) {
-            return Err(wrong(format!(
+            return Err(invalid(format!(
                 "label \"{name}\": labels that begin with \"{}\" are reserved for Kit",
                 labels::PREFIX
             )));
@@ -635,7 +639,7 @@ fn may_hold(
         let labels = container.labels.as_ref();
         let ownership = labels.and_then(|labels| labels::ownership(labels, creation.uid));
         ownership.is_some_and(|ownership| ownership.address != creation.request.address)
-            && labels.and_then(|labels| labels.get(labels::IP)).is_some_and(|held| *held == ip.to_string())
+            && labels.and_then(|labels| labels.get(labels::IP)).is_some_and(|label| *label == ip.to_string())
     });
     match other {
         None => Ok(()),
@@ -661,24 +665,24 @@ fn free_ip<'a>(
 
 fn same_request(labels: &Labels, request: &MachineRequest) -> Result<(), Outcome> {
     match labels.get(labels::REQUEST) {
-        Some(made) if made == request.hash.as_str() => Ok(()),
+        Some(hash_label) if hash_label == request.hash.as_str() => Ok(()),
         _ => Err(token_reused(&MachineId::from(request.address.as_str()))),
     }
 }
 
-fn token_reused(made: &MachineId) -> Outcome {
-    refused(ErrorClass::Fatal, "TokenReused", format!("{made} was already created from another request"))
+fn token_reused(existing: &MachineId) -> Outcome {
+    refused(ErrorClass::Fatal, "TokenReused", format!("{existing} was already created from another request"))
 }
 
 /// Returns the ownership labels of a container if it has this ID: a name may look like an ID.
 fn ours(
-    there: &ContainerInspectResponse,
+    container: &ContainerInspectResponse,
     labels: &Labels,
     uid: &ClusterUid,
     machine: &MachineId,
 ) -> Result<OwnershipTags, Outcome> {
     labels::ownership(labels, uid)
-        .filter(|_| machine_id(there.id.as_deref()) == *machine)
+        .filter(|_| machine_id(container.id.as_deref()) == *machine)
         .ok_or_else(|| no_such(machine))
 }
 
@@ -701,10 +705,10 @@ fn wrong_state(machine: &MachineId, state: Option<State>) -> Outcome {
     refused(ErrorClass::NotYet, "MachineState", format!("container {machine} is {state}"))
 }
 
-pub(crate) fn labels_of(there: &ContainerInspectResponse) -> Labels {
-    there.config.as_ref().and_then(|config| config.labels.clone()).unwrap_or_default()
+pub(crate) fn labels_of(container: &ContainerInspectResponse) -> Labels {
+    container.config.as_ref().and_then(|config| config.labels.clone()).unwrap_or_default()
 }
 
-fn status(there: &ContainerInspectResponse) -> Option<State> {
-    there.state.as_ref()?.status
+fn status(container: &ContainerInspectResponse) -> Option<State> {
+    container.state.as_ref()?.status
 }

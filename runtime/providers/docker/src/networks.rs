@@ -10,8 +10,7 @@ use kit_model::{
 };
 
 use crate::engine::{Engine, EngineError, failed, refused};
-use crate::labels;
-use crate::names;
+use crate::{labels, names};
 
 /// The resource type of networks.
 const NETWORK: &str = "docker.Network";
@@ -59,12 +58,12 @@ impl Engine {
             })
         };
         let (cidr, subnet) = (field("cidr")?, field("subnet")?);
-        let there = self.networks(uid).await.map_err(EngineError::into_outcome)?;
-        if let Some(there) = there.iter().filter_map(|network| network.labels.as_ref()).find(|labels| {
-            labels.get(labels::TOKEN).is_some_and(|made| made == token.as_str())
-                || labels.get(labels::ADDRESS).is_some_and(|made| made == address.as_str())
+        let existing = self.networks(uid).await.map_err(EngineError::into_outcome)?;
+        if let Some(existing) = existing.iter().filter_map(|network| network.labels.as_ref()).find(|labels| {
+            labels.get(labels::TOKEN).is_some_and(|label| label == token.as_str())
+                || labels.get(labels::ADDRESS).is_some_and(|label| label == address.as_str())
         }) {
-            return if there.get(labels::CONTENT).is_some_and(|made| made == content.as_str()) {
+            return if existing.get(labels::CONTENT).is_some_and(|label| label == content.as_str()) {
                 Ok(())
             } else {
                 Err(refused(
@@ -101,8 +100,8 @@ impl Engine {
             Ok(_) => Ok(()),
             Err(EngineError::Answered(_, message)) if message.contains("overlaps") => {
                 // Another process may have created the same network. Old versions of Docker allow duplicate names, but no overlap.
-                let there = self.networks(uid).await.map_err(EngineError::into_outcome)?;
-                if there.iter().any(|network| network.name.as_deref() == Some(name.as_str())) {
+                let existing = self.networks(uid).await.map_err(EngineError::into_outcome)?;
+                if existing.iter().any(|network| network.name.as_deref() == Some(name.as_str())) {
                     return Ok(());
                 }
                 let why =

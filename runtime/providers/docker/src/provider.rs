@@ -128,17 +128,17 @@ impl DockerProvider {
             None => None,
         };
         let name = name.unwrap_or_else(|| names::machine(&uid, member));
-        let there = self.engine.container(&name).await?;
-        let ours = |there: &ContainerInspectResponse| labels::ownership(&labels_of(there), &uid).is_some();
-        let Some(there) = there.filter(ours) else {
+        let container = self.engine.container(&name).await?;
+        let ours = |container: &ContainerInspectResponse| labels::ownership(&labels_of(container), &uid).is_some();
+        let Some(container) = container.filter(ours) else {
             return Ok(MachineStatus::Down("machine not found".to_owned()));
         };
-        let machine = machine_id(there.id.as_deref());
-        let state = there.state.as_ref();
+        let machine = machine_id(container.id.as_deref());
+        let state = container.state.as_ref();
         Ok(match state.and_then(|state| state.status) {
             Some(ContainerStateStatusEnum::RUNNING) => {
                 let since = state.and_then(|state| state.started_at.clone()).unwrap_or_default();
-                let boot = labels_of(&there).get(labels::BOOT).and_then(|text| serde_json::from_str(text).ok());
+                let boot = labels_of(&container).get(labels::BOOT).and_then(|text| serde_json::from_str(text).ok());
                 MachineStatus::Running { machine, since, boot }
             }
             Some(ContainerStateStatusEnum::PAUSED) => MachineStatus::Frozen,

@@ -64,8 +64,8 @@ impl Engine {
         };
         self.connect().await?.create_volume(request).await.map_err(|error| self.error(error))?;
         // The API does not specify the answer for a volume that already exists, so this reads it again.
-        let there = self.volume(name).await?;
-        there.ok_or_else(|| EngineError::Silent(format!("the new volume {name} is gone again")))
+        let existing = self.volume(name).await?;
+        existing.ok_or_else(|| EngineError::Silent(format!("the new volume {name} is gone again")))
     }
 
     pub(crate) async fn remove_volume_named(&self, name: &str) -> Result<(), EngineError> {
@@ -77,16 +77,16 @@ impl Engine {
     }
 
     pub(crate) async fn cluster_claim(&self, cluster: &str) -> Result<Option<ClusterClaim>, ProviderError> {
-        let there = self.volume(&names::cluster_claim(cluster)).await.map_err(EngineError::into_provider)?;
-        there.map(|volume| claim_in(&volume, cluster)).transpose()
+        let existing = self.volume(&names::cluster_claim(cluster)).await.map_err(EngineError::into_provider)?;
+        existing.map(|volume| claim_in(&volume, cluster)).transpose()
     }
 
     pub(crate) async fn claim_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<ClusterClaim, ProviderError> {
         let labels = [(labels::RECORD, ANCHOR), (labels::CLUSTER, cluster), (labels::UID, uid.as_str())];
         let labels = labels.into_iter().map(|(name, text)| (name.to_owned(), text.to_owned())).collect();
-        let there =
+        let existing =
             self.volume_once(&names::cluster_claim(cluster), labels).await.map_err(EngineError::into_provider)?;
-        claim_in(&there, cluster)
+        claim_in(&existing, cluster)
     }
 
     pub(crate) async fn release_cluster(&self, cluster: &str, uid: &ClusterUid) -> Result<(), ProviderError> {
@@ -114,8 +114,10 @@ impl Engine {
         record: &str,
         call: &mut GuardedCall<'_>,
     ) -> Result<(), Outcome> {
-        let there = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
-        if there.is_none_or(|there| labels::ownership(&there.labels, uid).is_none() || kind(&there).is_some()) {
+        let existing = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
+        if existing
+            .is_none_or(|existing| labels::ownership(&existing.labels, uid).is_none() || kind(&existing).is_some())
+        {
             return Err(crate::volumes::no_such(volume));
         }
         let name = if record == FORMED { names::formed(volume) } else { names::retired(volume) };

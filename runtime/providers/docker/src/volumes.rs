@@ -9,9 +9,8 @@ use kit_model::{
 };
 
 use crate::engine::{Engine, EngineError, failed, machine_id, refused};
-use crate::labels;
-use crate::names;
 use crate::records::{self, FORMED, RETIRED};
+use crate::{labels, names};
 
 /// Outcome if the cluster has no such volume.
 pub(crate) fn no_such(volume: &VolumeId) -> Outcome {
@@ -64,10 +63,10 @@ impl Engine {
         let volumes = self.volumes(uid).await.map_err(EngineError::into_outcome)?;
         let same_token = |volume: &&EngineVolume| {
             records::kind(volume).is_none()
-                && volume.labels.get(labels::TOKEN).is_some_and(|made| made == token.as_str())
+                && volume.labels.get(labels::TOKEN).is_some_and(|label| label == token.as_str())
         };
-        if let Some(made) = volumes.iter().find(same_token) {
-            return check_same_request(made, &request);
+        if let Some(label) = volumes.iter().find(same_token) {
+            return check_same_request(label, &request);
         }
         if records::has_record(&volumes, FORMED, &name) {
             // A new volume with the same name would look like the one that had the state.
@@ -80,11 +79,11 @@ impl Engine {
             ));
         }
         call.check_lease()?;
-        let made = self
+        let label = self
             .volume_once(&name, labels::of_ownership(&ownership, &request))
             .await
             .map_err(EngineError::into_outcome)?;
-        check_same_request(&made, &request)
+        check_same_request(&label, &request)
     }
 
     pub(crate) async fn attach(&self, uid: &ClusterUid, volume: &VolumeId, machine: &MachineId) -> Result<(), Outcome> {
@@ -123,9 +122,10 @@ impl Engine {
     }
 
     async fn holder_of(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<Option<MachineId>, Outcome> {
-        let there = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
-        if there.is_none_or(|there| labels::ownership(&there.labels, uid).is_none() || records::kind(&there).is_some())
-        {
+        let existing = self.volume(volume.as_str()).await.map_err(EngineError::into_outcome)?;
+        if existing.is_none_or(|existing| {
+            labels::ownership(&existing.labels, uid).is_none() || records::kind(&existing).is_some()
+        }) {
             return Err(no_such(volume));
         }
         let containers = self.containers().await.map_err(EngineError::into_outcome)?;
@@ -147,10 +147,12 @@ impl Engine {
 
     /// Removes a volume with its data, and then its records.
     pub(crate) async fn remove_volume(&self, uid: &ClusterUid, volume: &VolumeId) -> Result<(), ProviderError> {
-        let there = self.volume(volume.as_str()).await.map_err(EngineError::into_provider)?;
+        let existing = self.volume(volume.as_str()).await.map_err(EngineError::into_provider)?;
         let noted = self.volumes(uid).await.map_err(EngineError::into_provider)?;
-        match there {
-            Some(there) if labels::ownership(&there.labels, uid).is_some() && records::kind(&there).is_none() => {
+        match existing {
+            Some(existing)
+                if labels::ownership(&existing.labels, uid).is_some() && records::kind(&existing).is_none() =>
+            {
                 match self.remove_volume_named(volume.as_str()).await {
                     Err(EngineError::Answered(409, message)) => {
                         return Err(failed("VolumeInUse", format!("volume {volume} is in use: {message}")));
@@ -170,18 +172,18 @@ impl Engine {
 }
 
 /// Checks that an existing volume was created by the same request.
-fn check_same_request(made: &EngineVolume, request: &ContentHash) -> Result<(), Outcome> {
-    match made.labels.get(labels::REQUEST) {
+fn check_same_request(existing: &EngineVolume, request: &ContentHash) -> Result<(), Outcome> {
+    match existing.labels.get(labels::REQUEST) {
         Some(same) if same == request.as_str() => Ok(()),
-        Some(_) if made.labels.contains_key(labels::TOKEN) => Err(refused(
+        Some(_) if existing.labels.contains_key(labels::TOKEN) => Err(refused(
             ErrorClass::Fatal,
             "TokenReused",
-            format!("volume {} was already created from another request", made.name),
+            format!("volume {} was already created from another request", existing.name),
         )),
         _ => Err(refused(
             ErrorClass::Conflict,
             "NameInUse",
-            format!("volume {} exists, but Kit did not create it", made.name),
+            format!("volume {} exists, but Kit did not create it", existing.name),
         )),
     }
 }

@@ -156,7 +156,7 @@ impl SimSettings {
                 None | Some(kit_graph::Value::Null) => Ok(()),
                 Some(value) => {
                     let text = value.as_str().ok_or_else(|| format!("{name}: expected a duration"))?;
-                    *into = parse_duration_ms(text).map_err(|wrong| format!("{name}: {wrong}"))?;
+                    *into = parse_duration_ms(text).map_err(|error| format!("{name}: {error}"))?;
                     Ok(())
                 }
             }

@@ -237,16 +237,16 @@ impl Connection {
 
     async fn send_request<T: DeserializeOwned>(
         &self,
-        kept: &mut Option<Session>,
+        open_session: &mut Option<Session>,
         request: &Request,
     ) -> Result<Option<T>, String> {
         loop {
-            let is_new = kept.is_none();
-            let session = if is_new { Session::open(&self.route, false).await? } else { kept.take() };
+            let is_new = open_session.is_none();
+            let session = if is_new { Session::open(&self.route, false).await? } else { open_session.take() };
             let Some(mut session) = session else { return Ok(None) };
             match timeout(READ_TIMEOUT, session.send_request(request)).await {
                 Ok(Ok(answer)) => {
-                    *kept = Some(session);
+                    *open_session = Some(session);
                     return answer.map_err(|error| error.message);
                 }
                 Ok(Err(why)) if is_new => return Err(why),

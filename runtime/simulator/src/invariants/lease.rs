@@ -206,13 +206,13 @@ pub(super) fn i12(input: &CheckInput<'_>) -> Result<(), String> {
         return Err(format!("token {token} of {} has two requests: {former}, then {request}", sent.call.address));
     }
     // A recovery cannot commit a new generation.
-    if let (Action::CreateMachine(made), Authority::Lease(_)) = (&sent.call.action, sent.call.authority)
-        && let Some(former) = input.history.generations.get(&(made.address.clone(), made.generation))
+    if let (Action::CreateMachine(request), Authority::Lease(_)) = (&sent.call.action, sent.call.authority)
+        && let Some(former) = input.history.generations.get(&(request.address.clone(), request.generation))
         && former != token
     {
         return Err(format!(
             "generation {} of {} has two tokens: {former}, then {token}",
-            made.generation, made.address
+            request.generation, request.address
         ));
     }
     Ok(())

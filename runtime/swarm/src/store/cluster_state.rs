@@ -27,22 +27,22 @@ async fn read_within(
     engine: &Engine,
     names: &Names,
 ) -> Result<Option<Versioned<ClusterState>>, StoreError> {
-    let kept = inspect_within(time_limit, engine, &names.cluster_state()).await?;
-    kept.map(|kept| state_in(&kept, names)).transpose()
+    let stored = inspect_within(time_limit, engine, &names.cluster_state()).await?;
+    stored.map(|stored| state_in(&stored, names)).transpose()
 }
 
-fn state_in(kept: &StoredConfig, names: &Names) -> Result<Versioned<ClusterState>, StoreError> {
+fn state_in(config: &StoredConfig, names: &Names) -> Result<Versioned<ClusterState>, StoreError> {
     let name = names.cluster_state();
     let corrupt = |why: String| StoreError::Corrupt(format!("config {name}: {why}"));
-    if kept.name != name {
-        return Err(corrupt(format!("Docker returned config {} instead", kept.name)));
+    if config.name != name {
+        return Err(corrupt(format!("Docker returned config {} instead", config.name)));
     }
-    let text = kept.labels.get(HEAD_LABEL).ok_or_else(|| corrupt(format!("label {HEAD_LABEL} is missing")))?;
+    let text = config.labels.get(HEAD_LABEL).ok_or_else(|| corrupt(format!("label {HEAD_LABEL} is missing")))?;
     let value = ClusterState::from_bytes(text.as_bytes()).map_err(|error| match error {
         StateError::TooNew { format } => StoreError::TooNew { format },
         other @ (StateError::Malformed(_) | StateError::TooLarge { .. }) => corrupt(other.to_string()),
     })?;
-    Ok(Versioned { version: StateVersion(kept.version), value })
+    Ok(Versioned { version: StateVersion(config.version), value })
 }
 
 pub(crate) async fn create(engine: &Engine, names: &Names, cluster_state: &ClusterState) -> CommitResult {

@@ -11,8 +11,8 @@ use crate::engine::Engine;
 
 /// Reads the key in a config.
 pub(crate) async fn read(engine: &Engine, name: &str) -> Result<Option<[u8; KEY_BYTES]>, StoreError> {
-    let Some(kept) = inspect(engine, name).await? else { return Ok(None) };
-    let bytes = STANDARD.decode(&kept.data).ok().and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
+    let Some(config) = inspect(engine, name).await? else { return Ok(None) };
+    let bytes = STANDARD.decode(&config.data).ok().and_then(|bytes| <[u8; KEY_BYTES]>::try_from(bytes).ok());
     match bytes {
         Some(bytes) => Ok(Some(bytes)),
         // The error must not repeat the data.
@@ -26,7 +26,7 @@ pub(crate) async fn store(engine: &Engine, name: &str, key: &[u8; KEY_BYTES]) ->
         ConfigSpec { name: Some(name.to_owned()), labels: None, data: Some(STANDARD.encode(key)), templating: None };
     match super::create(engine, spec).await {
         Ok(_) => Ok(true),
-        Err(error) if error.is_conflict() => Ok(read(engine, name).await?.is_some_and(|kept| kept == *key)),
+        Err(error) if error.is_conflict() => Ok(read(engine, name).await?.is_some_and(|stored| stored == *key)),
         Err(error) => Err(unavailable(&error)),
     }
 }

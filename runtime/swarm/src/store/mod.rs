@@ -93,8 +93,8 @@ pub(crate) async fn all_named(engine: &Engine, prefix: &str) -> Result<Vec<Store
     let options = Some(ListConfigsOptions { filters: Some(filters) });
     let found = engine.send_request(CALL_TIMEOUT, async |docker| docker.list_configs(options).await).await;
     let found = found.map_err(|error| unavailable(&error))?;
-    let kept = found.into_iter().map(StoredConfig::of).collect::<Result<Vec<_>, _>>()?;
-    Ok(kept.into_iter().filter(|config| config.name.starts_with(prefix)).collect())
+    let configs = found.into_iter().map(StoredConfig::of).collect::<Result<Vec<_>, _>>()?;
+    Ok(configs.into_iter().filter(|config| config.name.starts_with(prefix)).collect())
 }
 
 /// Creates a config and returns its ID.
@@ -103,12 +103,13 @@ pub(crate) async fn create(engine: &Engine, spec: ConfigSpec) -> Result<String, 
 }
 
 /// Replaces the labels of a config, if it still has the version that was read.
-pub(crate) async fn relabel(engine: &Engine, kept: &StoredConfig, labels: HashMap<String, String>) -> Written {
-    let Ok(version) = i64::try_from(kept.version) else { return Written::Stale };
-    let (spec, options) = (kept.with(labels), UpdateConfigOptions { version });
-    match engine.send_request(CALL_TIMEOUT, async |docker| docker.update_config(&kept.id, spec, options).await).await {
+pub(crate) async fn relabel(engine: &Engine, config: &StoredConfig, labels: HashMap<String, String>) -> Written {
+    let Ok(version) = i64::try_from(config.version) else { return Written::Stale };
+    let (spec, options) = (config.with(labels), UpdateConfigOptions { version });
+    match engine.send_request(CALL_TIMEOUT, async |docker| docker.update_config(&config.id, spec, options).await).await
+    {
         Ok(()) => Written::Done,
-        Err(error) if error.is_out_of_sequence() || error.is_missing(&kept.id) => Written::Stale,
+        Err(error) if error.is_out_of_sequence() || error.is_missing(&config.id) => Written::Stale,
         Err(error) => Written::Unknown(error.to_string()),
     }
 }

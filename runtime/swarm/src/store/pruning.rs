@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use kit_model::{RevisionId, StoreError};
 
-use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_termination, parts_of, revision_in};
+use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, parts_of, revision_in};
 use super::{RETAINED_REVISIONS, StoredConfig, Written, all_named, cluster_state, relabel, remove, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
@@ -19,9 +19,9 @@ const PRUNE_AFTER_MS: u64 = 3_600_000;
 pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_ms: u64) -> Result<(), StoreError> {
     let Some(cluster_state) = cluster_state::read(engine, names).await? else { return Ok(()) };
     let named: BTreeSet<&RevisionId> = cluster_state.value.revisions().chain([put]).collect();
-    let kept = all_named(engine, &names.revisions()).await?;
-    for first in surplus(&kept, &named, names, now_ms) {
-        if !is_pending_termination(first) {
+    let configs = all_named(engine, &names.revisions()).await?;
+    for first in surplus(&configs, &named, names, now_ms) {
+        if !is_pending_deletion(first) {
             let mut labels = first.labels.clone();
             labels.insert(PENDING_DELETION_LABEL.to_owned(), String::new());
             match relabel(engine, first, labels).await {
@@ -35,7 +35,7 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_
             remove(engine, id).await.map_err(|error| unavailable(&error))?;
         }
     }
-    for part in orphans(&kept, names, now_ms) {
+    for part in orphans(&configs, names, now_ms) {
         remove(engine, &part.id).await.map_err(|error| unavailable(&error))?;
     }
     Ok(())
@@ -43,31 +43,31 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, put: &RevisionId, now_
 
 /// Returns the first parts to delete: the oldest unused ones, and those that were marked before.
 fn surplus<'a>(
-    kept: &'a [StoredConfig],
+    configs: &'a [StoredConfig],
     named: &BTreeSet<&RevisionId>,
     names: &Names,
     now_ms: u64,
 ) -> Vec<&'a StoredConfig> {
-    let mut spare: Vec<&StoredConfig> = kept
+    let mut spare: Vec<&StoredConfig> = configs
         .iter()
         .filter(|config| revision_in(config, names).is_some_and(|revision| !named.contains(&revision)))
         .collect();
     spare.sort_unstable_by_key(|config| (put_ms(config), config.id.clone()));
-    let condemned = spare.iter().filter(|config| is_pending_termination(config)).count();
+    let condemned = spare.iter().filter(|config| is_pending_deletion(config)).count();
     let surplus = (spare.len() - condemned).saturating_sub(RETAINED_REVISIONS.saturating_sub(named.len()));
     let mut living = 0;
     spare.retain(|config| {
-        let goes = is_pending_termination(config) || living < surplus;
-        living += usize::from(!is_pending_termination(config));
+        let goes = is_pending_deletion(config) || living < surplus;
+        living += usize::from(!is_pending_deletion(config));
         goes && is_old(config, now_ms)
     });
     spare
 }
 
 /// Returns further parts without a first one, from interrupted writes.
-fn orphans<'a>(kept: &'a [StoredConfig], names: &Names, now_ms: u64) -> Vec<&'a StoredConfig> {
+fn orphans<'a>(configs: &'a [StoredConfig], names: &Names, now_ms: u64) -> Vec<&'a StoredConfig> {
     let (firsts, parts): (Vec<&StoredConfig>, Vec<&StoredConfig>) =
-        kept.iter().partition(|config| revision_in(config, names).is_some());
+        configs.iter().partition(|config| revision_in(config, names).is_some());
     let named: BTreeSet<&str> = firsts.into_iter().flat_map(parts_of).collect();
     let is_ours = |config: &StoredConfig| config.labels.contains_key(super::revisions::PART_LABEL);
     parts

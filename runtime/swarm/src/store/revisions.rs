@@ -52,7 +52,7 @@ pub(crate) const PENDING_DELETION_LABEL: &str = "kit.condemned";
 pub(crate) async fn read(engine: &Engine, names: &Names, revision: &RevisionId) -> Result<Arc<[u8]>, StoreError> {
     let first = inspect(engine, &names.revision(revision)).await?;
     // A config that is about to be deleted counts as missing.
-    let first = first.filter(|first| is_of(first, revision) && !is_pending_termination(first));
+    let first = first.filter(|first| is_of(first, revision) && !is_pending_deletion(first));
     let first = first.ok_or_else(|| StoreError::NoRevision(revision.to_string()))?;
     content(engine, &first).await
 }
@@ -106,7 +106,7 @@ async fn renew(engine: &Engine, revision: &RevisionId, first: &StoredConfig) -> 
         Err(error) => return Err(error),
     };
     // A damaged config is deleted by its ID, and so is one that another process is about to delete.
-    if !whole || is_pending_termination(first) {
+    if !whole || is_pending_deletion(first) {
         remove(engine, &first.id).await.map_err(|error| unavailable(&error))?;
         return Ok(false);
     }
@@ -181,10 +181,10 @@ async fn discard(engine: &Engine, ids: &[String]) {
 }
 
 pub(crate) async fn list(engine: &Engine, names: &Names) -> Result<Vec<RevisionId>, StoreError> {
-    let kept = all_named(engine, &names.revisions()).await?;
-    let mut found: Vec<RevisionId> = kept
+    let configs = all_named(engine, &names.revisions()).await?;
+    let mut found: Vec<RevisionId> = configs
         .iter()
-        .filter(|config| !is_pending_termination(config))
+        .filter(|config| !is_pending_deletion(config))
         .filter_map(|first| revision_in(first, names))
         .collect();
     found.sort_unstable();
@@ -205,7 +205,7 @@ fn is_of(first: &StoredConfig, revision: &RevisionId) -> bool {
     first.labels.get(REVISION_LABEL).is_some_and(|named| named == revision.as_str())
 }
 
-pub(crate) fn is_pending_termination(config: &StoredConfig) -> bool {
+pub(crate) fn is_pending_deletion(config: &StoredConfig) -> bool {
     config.labels.contains_key(PENDING_DELETION_LABEL)
 }
 

@@ -11,7 +11,7 @@ use kit_model::{RevisionId, StoreError};
 use zeroize::Zeroizing;
 
 use super::pruning::is_old;
-use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_termination, now_ms};
+use super::revisions::{PENDING_DELETION_LABEL, PUT_LABEL, is_pending_deletion, now_ms};
 use super::{StoredConfig, Written, all_named, create, inspect, relabel, remove, revisions, unavailable};
 use crate::engine::Engine;
 use crate::names::Names;
@@ -21,15 +21,15 @@ const MAX_TRIES: usize = 5;
 
 /// Returns the secret with this fingerprint.
 pub(crate) async fn read(engine: &Engine, names: &Names, fingerprint: &str) -> Result<Option<SecretText>, StoreError> {
-    let Some(kept) = inspect(engine, &names.secret(fingerprint)).await?.filter(|kept| !is_pending_termination(kept))
+    let Some(stored) = inspect(engine, &names.secret(fingerprint)).await?.filter(|stored| !is_pending_deletion(stored))
     else {
         return Ok(None);
     };
-    let data = Zeroizing::new(kept.data);
+    let data = Zeroizing::new(stored.data);
     let text = STANDARD.decode(&*data).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     // The error must not repeat the data.
     text.map(|text| Some(SecretText::new(text)))
-        .ok_or_else(|| StoreError::Corrupt(format!("config {} is not valid UTF-8", kept.name)))
+        .ok_or_else(|| StoreError::Corrupt(format!("config {} is not valid UTF-8", stored.name)))
 }
 
 /// Stores a secret. The time of an existing one is updated, so that it is not deleted before a revision refers to it.
@@ -43,10 +43,10 @@ pub(crate) async fn put(
     for _ in 0..MAX_TRIES {
         let labels = HashMap::from([(PUT_LABEL.to_owned(), now_ms().to_string())]);
         match inspect(engine, &name).await? {
-            Some(kept) if is_pending_termination(&kept) => {
-                remove(engine, &kept.id).await.map_err(|error| unavailable(&error))?;
+            Some(stored) if is_pending_deletion(&stored) => {
+                remove(engine, &stored.id).await.map_err(|error| unavailable(&error))?;
             }
-            Some(kept) => match relabel(engine, &kept, labels).await {
+            Some(stored) => match relabel(engine, &stored, labels).await {
                 Written::Done => return Ok(()),
                 Written::Stale => {}
                 Written::Unknown(why) => return Err(StoreError::Unavailable(why)),
@@ -67,9 +67,9 @@ pub(crate) async fn put(
 
 /// Deletes secrets that no stored revision uses and that are older than an hour. A commit stores them before its revision.
 pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionId]) -> Result<(), StoreError> {
-    let kept = all_named(engine, &names.secrets()).await?;
+    let configs = all_named(engine, &names.secrets()).await?;
     let old: Vec<&StoredConfig> =
-        kept.iter().filter(|config| is_pending_termination(config) || is_old(config, now_ms())).collect();
+        configs.iter().filter(|config| is_pending_deletion(config) || is_old(config, now_ms())).collect();
     if old.is_empty() {
         return Ok(());
     }
@@ -80,7 +80,7 @@ pub(crate) async fn prune(engine: &Engine, names: &Names, revisions: &[RevisionI
         named.extend(graph.fingerprints.values().map(|fingerprint| names.secret(fingerprint)));
     }
     for config in old.into_iter().filter(|config| !named.contains(&config.name)) {
-        if !is_pending_termination(config) {
+        if !is_pending_deletion(config) {
             let labels = HashMap::from([(PENDING_DELETION_LABEL.to_owned(), String::new())]);
             match relabel(engine, config, labels).await {
                 Written::Done => {}

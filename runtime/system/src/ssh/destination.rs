@@ -33,11 +33,11 @@ impl Destination {
 }
 
 pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
-    let wrong = |why: &str| {
+    let invalid = |why: &str| {
         OperatorError::new(codes::NOT_REACHABLE, format!("invalid address `{to}`: {why}"))
             .with_help("expected ssh://USER@MANAGER, optionally with :PORT and /PATH/OF/THE/SOCKET")
     };
-    let rest = to.strip_prefix("ssh://").ok_or_else(|| wrong("it must begin with ssh://"))?;
+    let rest = to.strip_prefix("ssh://").ok_or_else(|| invalid("it must begin with ssh://"))?;
     let (host, socket) = match rest.split_once('/') {
         Some((host, path)) if !path.is_empty() => (host, format!("/{path}")),
         Some((host, _)) => (host, DEFAULT_SOCKET.to_owned()),
@@ -46,7 +46,7 @@ pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
     let colon = host.rfind(':').filter(|colon| !host[*colon..].contains(']'));
     let (host, port) = match colon {
         Some(colon) => {
-            let port = host[colon + 1..].parse().map_err(|_| wrong("the port must be a number from 0 to 65535"))?;
+            let port = host[colon + 1..].parse().map_err(|_| invalid("the port must be a number from 0 to 65535"))?;
             (&host[..colon], Some(port))
         }
         None => (host, None),
@@ -55,7 +55,7 @@ pub(super) fn destination(to: &str) -> Result<Destination, OperatorError> {
     let name = name.strip_prefix('[').and_then(|name| name.strip_suffix(']')).unwrap_or(name);
     // Rejects everything that ssh could read as an option, or a shell could interpret.
     if !is_plain(name, ":%") || !user.is_none_or(|user| is_plain(user, "")) || !is_plain(&socket, "/") {
-        return Err(wrong("the user, host or path is empty, or has unsupported characters"));
+        return Err(invalid("the user, host or path is empty, or has unsupported characters"));
     }
     let host = user.map_or_else(|| name.to_owned(), |user| format!("{user}@{name}"));
     Ok(Destination { host, port, socket, pinned: None })

@@ -31,8 +31,8 @@ pub(super) struct Content {
 }
 
 pub(super) async fn observe(device: &Path) -> Result<Content, String> {
-    let shown = device.display().to_string();
-    let probed = probe(&shown).await?;
+    let device_name = device.display().to_string();
+    let probed = probe(&device_name).await?;
     let value = |name: &str| {
         let line = probed.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         line.unwrap_or_default().to_owned()

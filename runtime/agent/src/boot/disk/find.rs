@@ -119,12 +119,12 @@ impl UnresponsiveDisks {
 
 /// Searches for the disk `wanted`, whose file system has this UUID.
 pub(super) async fn find(
-    shown: &DevicePaths,
+    device_paths: &DevicePaths,
     wanted: &BootDisk,
     uuid: &str,
     unresponsive: &mut UnresponsiveDisks,
 ) -> SearchResult {
-    let disks = disks(shown, wanted);
+    let disks = disks(device_paths, wanted);
     let all =
         |which: &dyn Fn(&AttachedDisk) -> bool| disks.iter().filter(|disk| which(disk)).cloned().collect::<Vec<_>>();
     let by_serial = all(&|disk| disk.is(&wanted.serial));
@@ -155,11 +155,12 @@ pub(super) async fn find(
 
 /// Returns all disks, but no partitions, sorted by device path. Includes devices with a name under which `wanted` may
 /// be attached.
-fn disks(shown: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
+fn disks(device_paths: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
     let mut by_number: BTreeMap<u64, AttachedDisk> = BTreeMap::new();
-    let mut names = names_in(&shown.block);
+    let mut names = names_in(&device_paths.block);
     names.retain(|name| {
-        !OTHER_DEVICES.iter().any(|kind| name.starts_with(kind)) && !shown.block.join(name).join("partition").exists()
+        !OTHER_DEVICES.iter().any(|kind| name.starts_with(kind))
+            && !device_paths.block.join(name).join("partition").exists()
     });
     names.extend(names_of(wanted));
     let mut add = |device: PathBuf, serial: Option<String>, id: Option<String>| {
@@ -169,15 +170,16 @@ fn disks(shown: &DevicePaths, wanted: &BootDisk) -> Vec<AttachedDisk> {
         seen.ids.extend(id);
     };
     for name in names {
-        let serials = ["serial", "device/serial"].map(|file| fs::read_to_string(shown.block.join(&name).join(file)));
+        let serials =
+            ["serial", "device/serial"].map(|file| fs::read_to_string(device_paths.block.join(&name).join(file)));
         let mut serials = serials.into_iter().flatten().map(|serial| serial.trim().to_owned());
-        add(shown.dev.join(&name), serials.find(|serial| !serial.is_empty()), None);
+        add(device_paths.dev.join(&name), serials.find(|serial| !serial.is_empty()), None);
     }
-    for id in names_in(&shown.by_id) {
+    for id in names_in(&device_paths.by_id) {
         // Partitions have the name of their disk with a numeric suffix.
         let of_partition =
             id.rsplit_once("-part").is_some_and(|(_, number)| number.bytes().all(|it| it.is_ascii_digit()));
-        let device = fs::canonicalize(shown.by_id.join(&id)).ok().filter(|_| !of_partition);
+        let device = fs::canonicalize(device_paths.by_id.join(&id)).ok().filter(|_| !of_partition);
         if let Some(device) = device {
             add(device, None, Some(id));
         }

@@ -100,18 +100,18 @@ impl<'s> AdoptionInput<'s> {
     ) -> Result<(), ProviderError> {
         self.is_free(id, place.address, instance.tags())?;
         let Some(uid) = self.uid else { return Ok(()) };
-        let made = tags::ownership(&tags::by_name(instance.tags()), uid);
-        if made.is_some_and(|ownership| ownership.generation != Generation(0)) {
+        let own_tags = tags::ownership(&tags::by_name(instance.tags()), uid);
+        if own_tags.is_some_and(|ownership| ownership.generation != Generation(0)) {
             let why = format!("{id} already belongs to the cluster as {}: do not adopt it", place.address);
             return Err(failed("AdoptedAlready", why));
         }
         let ours = [(tags::UID, uid.as_str()), (tags::ADDRESS, place.address.as_str())];
         let ours = ours.map(|(name, value)| filter(&format!("tag:{name}"), [value.to_owned()]));
-        let asked = self.connection.reader.describe_instances().set_filters(Some(ours.to_vec())).send().await;
-        let there = asked.map_err(|error| Failure::of(&error).into_provider())?;
-        let mut there = there.reservations().iter().flat_map(|reservation| reservation.instances());
+        let response = self.connection.reader.describe_instances().set_filters(Some(ours.to_vec())).send().await;
+        let answer = response.map_err(|error| Failure::of(&error).into_provider())?;
+        let mut answer = answer.reservations().iter().flat_map(|reservation| reservation.instances());
         let lives = |one: &&Ec2Instance| !state(one.state().and_then(|state| state.name())).is_terminal();
-        match there.find(|one| lives(one) && one.instance_id() != Some(id)) {
+        match answer.find(|one| lives(one) && one.instance_id() != Some(id)) {
             None => Ok(()),
             Some(other) => {
                 let other = other.instance_id().unwrap_or_default();

@@ -73,8 +73,8 @@ impl SimCloud {
         let Some(machine) = self.machines.get(&key) else { return new_node(NewNodeReason::NoState) };
         let boot = machine.boot.clone();
         let disk = if boot.has_volume {
-            let held = self.attached_volume(key).and_then(|volume| self.volumes.get_mut(&volume));
-            let Some(volume) = held else {
+            let attached_volume = self.attached_volume(key).and_then(|volume| self.volumes.get_mut(&volume));
+            let Some(volume) = attached_volume else {
                 return (BootReport::Refused("the volume is not attached".to_owned()), None);
             };
             if volume.ownership.uid != boot.uid || volume.ownership.address != boot.address {

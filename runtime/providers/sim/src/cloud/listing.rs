@@ -84,19 +84,19 @@ impl SimCloud {
             draws = self.random.number();
             self.touch();
         }
-        let shown = |key: Key| complete || mix(key ^ draws) % 100 >= MISSING_PERCENT;
+        let is_listed = |key: Key| complete || mix(key ^ draws) % 100 >= MISSING_PERCENT;
         let lag = |key: Key, since_ms: u64| self.lags(key, since_ms);
         let listed_machines = self
             .machines
             .iter()
-            .filter(|(key, machine)| machine.ownership.uid == *uid && shown(**key) && !lag(**key, machine.made_ms))
+            .filter(|(key, machine)| machine.ownership.uid == *uid && is_listed(**key) && !lag(**key, machine.made_ms))
             .map(|(key, machine)| listed_machine(machine, now, lag(*key, machine.since_ms)));
         let mut machines = Vec::with_capacity(self.machines.len());
         machines.extend(listed_machines);
         let volumes = |retired: bool| {
             let found = self.volumes.iter().filter(move |(key, volume)| {
                 let ours = volume.ownership.uid == *uid && volume.retired == retired;
-                ours && shown(**key) && !lag(**key, volume.made_ms)
+                ours && is_listed(**key) && !lag(**key, volume.made_ms)
             });
             found.map(|(key, volume)| self.listed_volume(volume, lag(*key, volume.since_ms))).collect()
         };
@@ -284,11 +284,11 @@ impl SimCloud {
     pub fn remove_volume(&mut self, uid: &ClusterUid, volume: &VolumeId, now_ms: u64) -> Result<(), ProviderError> {
         self.advance(now_ms);
         let found =
-            volume_key(volume).filter(|key| self.volumes.get(key).is_some_and(|held| held.ownership.uid == *uid));
+            volume_key(volume).filter(|key| self.volumes.get(key).is_some_and(|stored| stored.ownership.uid == *uid));
         let Some(key) = found else {
             return Err(failed("InvalidVolume.NotFound", format!("volume {volume} does not exist in this cluster")));
         };
-        if let Some(holder) = self.volumes.get(&key).and_then(|held| held.state.holder())
+        if let Some(holder) = self.volumes.get(&key).and_then(|stored| stored.state.holder())
             && self.machines.get(&holder).is_some_and(|machine| !machine.state.is_terminal())
         {
             return Err(failed("VolumeInUse", format!("volume {volume} is attached to {}", machine_id(holder))));

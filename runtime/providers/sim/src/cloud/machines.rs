@@ -233,8 +233,8 @@ impl SimCloud {
     }
 
     fn volumes_on(&self, machine: Key) -> Vec<Key> {
-        let held = self.volumes.iter().filter(|(_, volume)| volume.state.holder() == Some(machine));
-        held.map(|(key, _)| *key).collect()
+        let attached = self.volumes.iter().filter(|(_, volume)| volume.state.holder() == Some(machine));
+        attached.map(|(key, _)| *key).collect()
     }
 
     /// Returns the volume that is attached to `machine`.

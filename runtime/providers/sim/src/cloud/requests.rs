@@ -58,8 +58,8 @@ impl SimCloud {
                 if self.is_repeated(token, content)? {
                     return Ok(());
                 }
-                if let Some(there) = self.resources.get(address).filter(|there| there.uid == *uid) {
-                    if there.content == *content {
+                if let Some(existing) = self.resources.get(address).filter(|existing| existing.uid == *uid) {
+                    if existing.content == *content {
                         return Ok(());
                     }
                     return Err(refusal(
@@ -413,8 +413,8 @@ impl SimCloud {
         }
     }
 
-    fn note_token(&mut self, token: &Token, request: ContentHash, made: String) {
-        self.tokens.insert(token.clone(), TokenUse { request, made });
+    fn note_token(&mut self, token: &Token, request: ContentHash, created_id: String) {
+        self.tokens.insert(token.clone(), TokenUse { request, made: created_id });
         self.token_ends.push_back((self.now_ms.saturating_add(self.settings.token_ms), token.clone()));
         while let Some((_, token)) = self.token_ends.front().filter(|(end, _)| *end <= self.now_ms) {
             self.tokens.remove(token);

@@ -16,7 +16,6 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kit_model::Now;
 use serde::{Deserialize, Serialize};
-
 pub use traits::{SimMember, SimProvider};
 
 use crate::cloud::SimCloud;
@@ -216,9 +215,9 @@ impl SimFile {
     /// When the file cannot be locked, read or written; then nothing has changed.
     pub fn with<T>(&self, change: impl FnOnce(&mut SimCloud) -> T) -> Result<T, SimFileError> {
         self.locked(|inner| {
-            let mut kept = inner.cached.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cache = inner.cached.lock().unwrap_or_else(PoisonError::into_inner);
             let stamp = inner.stamp()?;
-            let mut cached = match kept.take() {
+            let mut cached = match cache.take() {
                 Some(cached) if cached.stamp == stamp => cached,
                 _ => Cached { stamp, held: inner.hold()?, cloud: inner.read()? },
             };
@@ -229,7 +228,7 @@ impl SimFile {
                 cached.stamp = inner.write(&cached.cloud)?;
                 cached.held = inner.hold()?;
             }
-            *kept = Some(cached);
+            *cache = Some(cached);
             Ok(answer)
         })
     }

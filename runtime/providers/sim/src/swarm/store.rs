@@ -220,19 +220,19 @@ impl SimCloud {
         let is_graph = |bytes: &[u8]| kit_graph::Graph::from_bytes(bytes).is_ok();
         let Some(swarm) = &mut self.swarm else { return Ok(()) };
         match swarm.revisions.get_mut(revision) {
-            Some(kept) if *kept.bytes == *bytes => {
+            Some(stored) if *stored.bytes == *bytes => {
                 // Its minimum age starts again.
-                kept.kept_ms = kept_ms;
+                stored.kept_ms = kept_ms;
                 self.touch();
                 Ok(())
             }
             // As in a real Swarm, only a damaged revision is written again.
-            Some(kept) if is_graph(&kept.bytes) || !is_graph(bytes) => {
+            Some(stored) if is_graph(&stored.bytes) || !is_graph(bytes) => {
                 Err(StoreError::Corrupt(format!("revision {revision} already exists with different content")))
             }
             Some(_) | None => {
-                let kept = StoredRevision { kept_ms, bytes: Arc::from(bytes) };
-                swarm.revisions.insert(revision.clone(), kept);
+                let stored = StoredRevision { kept_ms, bytes: Arc::from(bytes) };
+                swarm.revisions.insert(revision.clone(), stored);
                 swarm.prune(kept_ms);
                 self.touch();
                 Ok(())
@@ -259,8 +259,8 @@ impl Swarm {
         let mut old: Vec<(u64, RevisionId)> = self
             .revisions
             .iter()
-            .filter(|(id, kept)| now_ms >= kept.kept_ms.saturating_add(PRUNE_AFTER_MS) && !named.contains(id))
-            .map(|(id, kept)| (kept.kept_ms, id.clone()))
+            .filter(|(id, stored)| now_ms >= stored.kept_ms.saturating_add(PRUNE_AFTER_MS) && !named.contains(id))
+            .map(|(id, stored)| (stored.kept_ms, id.clone()))
             .collect();
         old.sort();
         let surplus = self.revisions.len().saturating_sub(RETAINED_REVISIONS);
