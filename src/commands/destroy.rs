@@ -33,8 +33,8 @@ pub(crate) struct Destroy {
     #[arg(long, short, value_name = "NAME", alias = "name")]
     yes: Option<String>,
 
-    /// IDs of volumes to delete, with all their data
-    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    /// IDs of volumes to delete with all their data, separated by commas
+    #[arg(long, value_name = "ID,ID", value_delimiter = ',')]
     volumes: Vec<String>,
 }
 
@@ -107,6 +107,9 @@ fn write(name: &str, planned: &DestroyPlan, operator: &Operator, console: &mut C
     }
     if lines.len() > MAX_LINES {
         writeln!(out, "  and {} more", lines.len() - MAX_LINES)?;
+    }
+    if planned.kept.is_empty() && operator.connection.provider().permissions().is_some() {
+        writeln!(out, "No volume stays, so the managers' role is deleted too. A new cluster needs a new one.")?;
     }
     if !planned.snapshots.is_empty() {
         writeln!(out, "Kit does not delete snapshots. These keep the data and the secrets of their volumes:")?;

@@ -1,12 +1,13 @@
 //! `kitc events`: prints the events of a cluster's controllers.
 
+use std::collections::BTreeSet;
 use std::io::Write as _;
 use std::time::Duration;
 
 use clap::Args;
 use kit_lang::Code;
 use kit_operator::{CopiedFiles, Route};
-use kit_system::event_log::{EVENTS, EventReader, EventRecord, FORMER_EVENTS};
+use kit_system::event_log::{EventReader, EventRecord};
 
 use crate::cluster::AnyCluster;
 use crate::exit::Exit;
@@ -51,7 +52,7 @@ impl Events {
         let connection = &operator.connection;
         let elsewhere = connection.route().reaches_other_machines();
         if connection.route() == Route::ProviderOnly {
-            let why = "each manager keeps its own events, and this machine cannot reach the managers";
+            let why = "only the managers have the events, and this machine cannot reach one";
             return Err(Failure::new(Code(kit_system::codes::NOT_REACHABLE), why.to_owned())
                 .with_help("`kitc status` shows why; --via ssh://USER@MANAGER chooses a manager"));
         }
@@ -60,14 +61,12 @@ impl Events {
             Some(brought) => EventReader::of(brought.members()),
             None => EventReader::new(connection.directory()),
         };
-        let mut others = EventReader::of_other_managers(connection.directory());
+        let mut others = reader.of_copies();
+        // After a change of the tunnel's manager, the next one has the same events again.
+        let mut printed = BTreeSet::new();
         let mut new_events = async || -> Result<Vec<EventRecord>, Failure> {
             if let Some(brought) = &brought {
-                let copy = async {
-                    let members = operator.remote_managers().await;
-                    operator.bring(brought, &members, &[EVENTS, FORMER_EVENTS]).await
-                };
-                let outcome = interrupt::or_fail(copy).await?;
+                let outcome = interrupt::or_fail(operator.copy_events(brought)).await?;
                 // Events that were copied before are shown while a manager does not answer.
                 if let Err(why) = outcome
                     && brought.is_empty()
@@ -76,9 +75,10 @@ impl Events {
                 }
             }
             let mut events = reader.new_events()?;
-            if brought.is_none() {
-                events.extend(others.new_events()?);
-                events.sort_by_key(|event| event.wall_ms);
+            events.extend(others.new_events()?);
+            events.sort_by_key(|event| event.wall_ms);
+            if connection.route() == Route::ThroughManager {
+                events.retain(|event| printed.insert(serde_json::json!(event).to_string()));
             }
             Ok(events)
         };

@@ -64,7 +64,7 @@ impl Target {
         let operator = self.cluster_args.operator().await?;
         let (hosts, cluster) =
             (Hosts::of(&operator, &self.cluster_args, user, Some(address)).await?, operator.connection.cluster());
-        if hosts.spec.is_ok_and(|spec| kit_operator::is_simulated(&spec.provider.kind)) {
+        if hosts.spec.as_ref().is_ok_and(|spec| kit_operator::is_simulated(&spec.provider.kind)) {
             return Err(Failure::new(codes::NO_LOGIN, "simulated machines have no shell and no logs").with_help(
                 format!(
                     "`{}` shows what the controllers did",
@@ -74,6 +74,14 @@ impl Target {
         }
         let found = hosts.running.into_iter().find(|host| host.address.as_str() == address);
         found.map(|host| host.access).ok_or_else(|| {
+            if let Some(spec) = hosts.spec.ok().filter(|spec| spec.content_of(&address.into()).is_none()) {
+                let examples = spec.groups.values().filter_map(|group| Some(group.addresses().next()?.to_string()));
+                return Failure::new(
+                    Code(kit_system::codes::NO_SUCH_MEMBER),
+                    format!("cluster {cluster} has no machine {address}"),
+                )
+                .with_help(format!("use a whole address, such as {}", Vec::from_iter(examples.take(3)).join(" or ")));
+            }
             let status = self.cluster_args.complete("kitc status", cluster, None);
             Failure::new(Code(kit_system::codes::NO_SUCH_MEMBER), format!("{address} has no running machine"))
                 .with_help(format!("`{status}` lists the machines"))

@@ -65,7 +65,7 @@ impl StatusCache {
 
 async fn observe(operator: Operator, spec: Arc<Spec>, sender: watch::Sender<ClusterStatus>, wanted: Arc<Notify>) {
     let mut reader = EventReader::new(operator.connection.directory());
-    let mut others = EventReader::of_other_managers(operator.connection.directory());
+    let mut others = reader.of_copies();
     let mut status = ClusterStatus::default();
     let mut events = VecDeque::new();
     loop {

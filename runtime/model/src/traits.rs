@@ -92,8 +92,8 @@ pub trait Provider: Send + Sync {
         Ok(())
     }
 
-    /// Returns warnings about the creation of a cluster, such as a permission that the caller lacks. Changes nothing.
-    async fn check_new_cluster(&self, _spec: &Spec) -> Vec<String> {
+    /// Returns warnings for the plan of `spec`, such as a permission that the caller lacks. A new cluster has no `committed` one. Changes nothing.
+    async fn warnings(&self, _spec: &Spec, _committed: Option<&Spec>) -> Vec<String> {
         Vec::new()
     }
 

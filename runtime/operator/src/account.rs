@@ -34,7 +34,8 @@ impl Operator {
             format!("cannot compare the file with cluster {cluster}: only its managers know the committed revision");
         let causes = self.reach_for(Some(spec)).await.err().map(|error| error.causes).unwrap_or_default();
         OperatorError::new(codes::NOT_REACHABLE, why).with_causes(causes).with_help(
-            "nothing was committed. `kitc explain KIT8030` says what a login needs; `kitc recover` starts managers that are down",
+            "nothing was committed. If ssh times out, open port 22 for this computer's address in the EC2 console. If the managers are down, \
+             `kitc recover` starts them. `kitc explain KIT8030` says what else a login needs",
         )
     }
 

@@ -83,7 +83,12 @@ impl Operator {
             match self.list(&uid, Some(&revision.spec)).await {
                 // Checked before each request: once the Swarm is initialized, the operator creates nothing more.
                 Ok(inventory) if kit_planner::is_formed(&inventory) => {
-                    if let Some(store) = self.connection.provider().secret_store().filter(|_| is_prepared) {
+                    if let Some(store) = self
+                        .connection
+                        .provider()
+                        .secret_store()
+                        .filter(|_| is_prepared && !revision.spec.fingerprints.is_empty())
+                    {
                         // The first manager usually deleted them already. After an error, they are deleted with the cluster.
                         let _ = store.forget_secrets(&uid).await;
                     }

@@ -134,6 +134,12 @@ impl Connection {
         }
     }
 
+    /// Returns the managers that a tunnel does not lead to now. Empty for other routes.
+    pub(crate) fn other_managers(&self) -> Vec<&Address> {
+        let Endpoints::ThroughManager(manager, _) = &self.endpoints else { return Vec::new() };
+        manager.peers.values().filter(|peer| self.manager() != Some(peer)).collect()
+    }
+
     /// True if the controller of `member` can run in this process.
     #[must_use]
     pub fn can_run_controller(&self, member: &Address) -> bool {

@@ -153,7 +153,7 @@ impl Operator {
             return planned;
         }
         if !planned.formed {
-            planned.warnings.extend(self.connection.provider().check_new_cluster(spec).await);
+            planned.warnings.extend(self.connection.provider().warnings(spec, None).await);
         }
         let checked = match self.check_machines(spec, &planned.changes).await {
             Ok(()) => self.plan_hosts(spec, &mut planned.changes).await,
@@ -215,6 +215,9 @@ impl Operator {
         plan.paused.clone_from(&cluster_state.paused);
         plan.warnings.extend(view.warnings(&new.spec.scaled(cluster_state)));
         plan.warnings.extend(repair);
+        if let Some(committed) = view.committed() {
+            plan.warnings.extend(self.connection.provider().warnings(&new.spec, Some(committed)).await);
+        }
         if cluster_state.revision != new.spec.revision {
             plan.values = self.changed_values(&view, &cluster_state.revision, new).await;
         }

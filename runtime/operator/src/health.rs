@@ -270,7 +270,8 @@ impl Report {
             }
             Health::Unknown if !self.swarm_visible => {
                 causes.push(note(
-                    "only a manager knows the state of the nodes, and none answers over SSH",
+                    "only a manager knows the state of the nodes, and none answers now. After the loss of a manager, the others elect a \
+                     leader within half a minute: try again then",
                     "kitc status",
                 ));
             }

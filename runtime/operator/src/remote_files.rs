@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kit_model::Address;
+use kit_system::event_log::{EVENTS, FORMER_EVENTS, PEERS};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -57,7 +58,8 @@ impl Operator {
                 match answer.unwrap_or_else(|_| Err(format!("{member} did not answer in time"))) {
                     // A file that cannot be written is not shown.
                     Ok(Some(bytes)) => {
-                        let _ = fs::create_dir_all(&directory).and_then(|()| fs::write(directory.join(name), bytes));
+                        let path = directory.join(name);
+                        let _ = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(&path, bytes));
                     }
                     Ok(None) => {}
                     Err(why) => outcome = Err(why),
@@ -67,8 +69,20 @@ impl Operator {
         outcome
     }
 
+    /// Copies the event logs of all managers. Through one manager, they are its own log and its copies of the others.
+    ///
+    /// # Errors
+    /// As [`Self::bring`].
+    pub async fn copy_events(&self, copies: &CopiedFiles) -> Result<(), String> {
+        let mut names = vec![EVENTS.to_owned(), FORMER_EVENTS.to_owned()];
+        for peer in self.connection.other_managers() {
+            names.extend([EVENTS, FORMER_EVENTS].map(|name| format!("{PEERS}/{peer}/{name}")));
+        }
+        self.bring(copies, &self.remote_managers().await, &Vec::from_iter(names.iter().map(String::as_str))).await
+    }
+
     /// Returns the managers on other machines whose files are accessible.
-    pub async fn remote_managers(&self) -> Vec<Address> {
+    async fn remote_managers(&self) -> Vec<Address> {
         if let Some(only) = self.connection.manager() {
             return vec![only.clone()];
         }

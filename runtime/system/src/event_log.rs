@@ -20,7 +20,7 @@ pub const EVENTS: &str = "events.jsonl";
 pub const FORMER_EVENTS: &str = "events.1.jsonl";
 
 /// Directory next to a manager's log, with a directory for the copy of each other manager's log.
-const PEERS: &str = "peers";
+pub const PEERS: &str = "peers";
 
 /// Size of the end of a log that counts as its newest events, in bytes: several hundred.
 const NEWEST_BYTES: u64 = 128 << 10;
@@ -135,10 +135,10 @@ impl EventReader {
         Self::of(&cluster.join("members"))
     }
 
-    /// Returns a reader for the events of the other managers, if this machine is a manager. They arrive within about ten seconds.
+    /// Returns a reader for the copies that the same members have of the other managers' events. They arrive within about ten seconds.
     #[must_use]
-    pub fn of_other_managers(cluster: &Path) -> Self {
-        Self { reads_copies: true, ..Self::new(cluster) }
+    pub fn of_copies(&self) -> Self {
+        Self { reads_copies: true, ..Self::of(&self.members) }
     }
 
     /// Returns a reader for the members' directories in `members`.

@@ -77,7 +77,7 @@ impl Iam {
         }
         let policy = match self.of {
             Principal::Operator => kit_aws::of_operator(&graph),
-            Principal::Administrator => kit_aws::of_administrator(&spec),
+            Principal::Administrator => kit_aws::of_administrator(&spec, &graph.lookups),
             Principal::Managers => kit_aws::of_managers(&spec),
             Principal::Importer => kit_aws::of_importer(&spec, &self.resources).map_err(refused)?,
         };

@@ -5,8 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use aws_sdk_ec2::types::{self as ec2, ResourceType};
+use ipnet::IpNet;
 use kit_graph::{Properties, Value};
-use kit_model::{Address, GroupSpec, Spec};
+use kit_model::{Address, GroupSpec, ResourceSpec, Spec};
 
 use crate::connection::Connection;
 use crate::errors::Failure;
@@ -47,6 +48,33 @@ pub(crate) fn firewall_warning(spec: &Spec) -> Option<String> {
          to the network"
             .to_owned()
     })
+}
+
+/// Returns a warning if a change closes port 22 for some addresses. Kit does not know the operator's public address.
+pub(crate) fn lockout_warning(before: &[ResourceSpec], after: &[ResourceSpec]) -> Option<String> {
+    let open = ssh_sources(after.iter().map(|resource| &resource.instance.properties));
+    let closed = closed_sources(ssh_sources(before.iter().map(|resource| &resource.instance.properties)), &open);
+    (!closed.is_empty()).then(|| {
+        format!(
+            "port 22 closes for addresses in {}. If this computer has one of them, only the EC2 console can let it in again",
+            closed.join(", ")
+        )
+    })
+}
+
+/// Returns the addresses for which security groups open port 22.
+fn ssh_sources<'a>(groups: impl Iterator<Item = &'a Properties>) -> Vec<IpNet> {
+    let rules = groups.flat_map(|group| match group.get("allow") {
+        Some(Value::List(rules)) => rules.as_slice(),
+        _ => &[],
+    });
+    let for_ssh = rules.filter(|rule| rule.get("port") == Some(&Value::Int(22)));
+    for_ssh.filter_map(|rule| rule.get("from")?.as_str()?.parse().ok()).collect()
+}
+
+fn closed_sources(before: Vec<IpNet>, after: &[IpNet]) -> Vec<String> {
+    let after = IpNet::aggregate(&after.to_vec());
+    before.iter().filter(|source| !after.iter().any(|open| open.contains(*source))).map(IpNet::to_string).collect()
 }
 
 impl Connection {
@@ -154,5 +182,21 @@ impl Connection {
         format!(
             "{address} boots only if its image has kitc, because {obstacle}. Add `kitc = {{ url, sha256 }}` to the machine"
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_smaller_range_closes_port_22() {
+        let closed = |before: &str, after: &str| {
+            let ranges = |text: &str| Vec::from_iter(text.split(' ').map(|range| range.parse().unwrap()));
+            closed_sources(ranges(before), &ranges(after))
+        };
+        assert_eq!(closed("10.0.0.0/24", "10.0.0.0/25"), ["10.0.0.0/24"]);
+        assert_eq!(closed("10.0.0.0/24", "10.0.0.0/25 10.0.0.128/25"), [""; 0]);
+        assert_eq!(closed("10.0.0.0/24", "0.0.0.0/0"), [""; 0]);
     }
 }

@@ -4,7 +4,7 @@
 //! The operator creates no role and changes no policy. A user who may do that, pass the role and launch machines is an administrator of
 //! the account, unless a permissions boundary limits the role.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kit_graph::{Graph, Properties, Value as Field};
 use kit_model::{Address, Spec};
@@ -537,13 +537,7 @@ pub fn of_operator(graph: &Graph) -> Value {
         "DescribeVolumes",
         "DescribeVolumesModifications",
     ]);
-    for (lookup, right) in
-        [("vpc", "DescribeVpcs"), ("subnets", "DescribeSubnets"), ("security_group", "DescribeSecurityGroups")]
-    {
-        if graph.lookups.keys().any(|key| key.starts_with(&format!("aws.{lookup}("))) {
-            read_actions.insert(right);
-        }
-    }
+    read_actions.extend(actions_of_lookups(&graph.lookups));
     if kinds.contains("aws.RouteTable") {
         read_actions.insert("DescribeRouteTables");
     }
@@ -582,26 +576,19 @@ pub fn of_operator(graph: &Graph) -> Value {
         .collect();
     // Only if the file needs them.
     let in_existing = ["ec2:CreateNetworkInterface", "ec2:CreateSecurityGroup", "ec2:RunInstances"];
-    let mut asked_for = used.statements("*", &in_existing);
-    if graph.lookups.keys().any(|lookup| lookup.starts_with("aws.stack.")) {
-        asked_for.push(json!({
-            "Sid": "ReadStacks",
-            "Effect": "Allow",
-            "Action": "cloudformation:DescribeStacks",
-            "Resource": "arn:aws:cloudformation:*:*:stack/*",
-        }));
-    }
+    let mut optional = used.statements("*", &in_existing);
+    optional.extend(reads_stacks(&graph.lookups));
     if kinds.contains(LOAD_BALANCER) {
         // Elastic Load Balancing makes these calls with the permissions of its caller.
         read_actions.extend(["DescribeAccountAttributes", "DescribeInternetGateways", "DescribeVpcs"]);
-        asked_for.extend(of_load_balancer_operator(cluster));
+        optional.extend(of_load_balancer_operator(cluster));
     }
     if kinds.contains("aws.NatGateway") {
-        asked_for.push(of_service_linked_role("CreateRoleOfNatGateways", "ec2-nat-gateway.amazonaws.com"));
+        optional.push(of_service_linked_role("CreateRoleOfNatGateways", "ec2-nat-gateway.amazonaws.com"));
     }
     if kinds.contains("aws.Subnet") {
         // The Service Authorization Reference gives this action no resource type, so no tag can limit it.
-        asked_for.push(json!({
+        optional.push(json!({
             "Sid": "ReleaseIpsOfMembers",
             "Effect": "Allow",
             "Action": "ec2:DeleteSubnetCidrReservation",
@@ -609,7 +596,7 @@ pub fn of_operator(graph: &Graph) -> Value {
         }));
     }
     if used.tags {
-        asked_for.push(json!({
+        optional.push(json!({
             "Sid": "RemoveTagsOfMachines",
             "Effect": "Allow",
             "Action": "ec2:DeleteTags",
@@ -622,7 +609,7 @@ pub fn of_operator(graph: &Graph) -> Value {
         }));
     }
     if !graph.secrets().is_empty() {
-        asked_for.push(json!({
+        optional.push(json!({
             "Sid": "HandOverSecrets",
             "Effect": "Allow",
             "Action": [
@@ -640,14 +627,14 @@ pub fn of_operator(graph: &Graph) -> Value {
         .collect();
     if !elastic_ips.is_empty() {
         // They belong to the account, and have no tag of the cluster.
-        asked_for.push(json!({
+        optional.push(json!({
             "Sid": "GiveElasticIps",
             "Effect": "Allow",
             "Action": ["ec2:AssociateAddress", "ec2:DisassociateAddress"],
             "Resource": elastic_ips,
         }));
     }
-    asked_for.extend([
+    optional.extend([
         json!({
             // For host keys and failed boots.
             "Sid": "ReadConsoles",
@@ -747,7 +734,7 @@ pub fn of_operator(graph: &Graph) -> Value {
         ],
     });
     if let Some(statements) = policy["Statement"].as_array_mut() {
-        statements.extend(asked_for);
+        statements.extend(optional);
     }
     policy
 }
@@ -758,15 +745,17 @@ pub(crate) fn boundary_of(provider: &Properties) -> Option<&str> {
 }
 
 /// Returns the policy of the administrator, who creates the managers' role, and changes its rights when the file has new instance types.
-/// With a permissions boundary, it allows no role without that boundary.
+/// With a permissions boundary, it allows no role without that boundary. The command compiles the file, so it also allows the graph's `lookups`.
 #[must_use]
-pub fn of_administrator(spec: &Spec) -> Value {
+pub fn of_administrator(spec: &Spec, lookups: &BTreeMap<String, kit_graph::Value>) -> Value {
     let name = cluster_claim::name(&spec.cluster);
     let role = format!("arn:aws:iam::*:role/{name}");
-    json!({
+    let reads = std::iter::once("DescribeInstances").chain(actions_of_lookups(lookups));
+    let reads: Vec<String> = reads.map(|action| format!("ec2:{action}")).collect();
+    let mut policy = json!({
         "Version": "2012-10-17",
         "Statement": [
-            { "Sid": "Look", "Effect": "Allow", "Action": "ec2:DescribeInstances", "Resource": "*" },
+            { "Sid": "Look", "Effect": "Allow", "Action": reads, "Resource": "*" },
             within_boundary("WriteTheRole", &["iam:CreateRole", "iam:PutRolePolicy"], &role, &spec.provider.properties),
             {
                 "Sid": "TheProfile",
@@ -789,6 +778,34 @@ pub fn of_administrator(spec: &Spec) -> Value {
                 "Condition": { "StringEquals": { "iam:PassedToService": "ec2.amazonaws.com" } },
             },
         ],
+    });
+    if let Some(statements) = policy["Statement"].as_array_mut() {
+        statements.extend(reads_stacks(lookups));
+    }
+    policy
+}
+
+/// Returns the EC2 actions that answer the data sources of a graph.
+fn actions_of_lookups(lookups: &BTreeMap<String, kit_graph::Value>) -> impl Iterator<Item = &'static str> {
+    let actions = [
+        ("image", "DescribeImages"),
+        ("vpc", "DescribeVpcs"),
+        ("subnets", "DescribeSubnets"),
+        ("security_group", "DescribeSecurityGroups"),
+    ];
+    let is_used = |name: &str| lookups.keys().any(|key| key.starts_with(&format!("aws.{name}(")));
+    actions.into_iter().filter(move |(name, _)| is_used(name)).map(|(_, action)| action)
+}
+
+/// Returns the statement for `meta.aws.stack`, if a graph uses that.
+fn reads_stacks(lookups: &BTreeMap<String, kit_graph::Value>) -> Option<Value> {
+    lookups.keys().any(|key| key.starts_with("aws.stack.")).then(|| {
+        json!({
+            "Sid": "ReadStacks",
+            "Effect": "Allow",
+            "Action": "cloudformation:DescribeStacks",
+            "Resource": "arn:aws:cloudformation:*:*:stack/*",
+        })
     })
 }
 

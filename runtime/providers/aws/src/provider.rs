@@ -348,7 +348,10 @@ impl Provider for AwsProvider {
         if machines.is_empty() { Ok(()) } else { connection.check_quota(spec).await }
     }
 
-    async fn check_new_cluster(&self, spec: &Spec) -> Vec<String> {
+    async fn warnings(&self, spec: &Spec, committed: Option<&Spec>) -> Vec<String> {
+        if let Some(committed) = committed {
+            return Vec::from_iter(account::lockout_warning(&committed.resources, &spec.resources));
+        }
         let connection = self.connection().await;
         let mut warnings = Vec::from_iter(connection.permission_warning(spec).await);
         warnings.extend(account::firewall_warning(spec));

@@ -208,10 +208,10 @@ async fn operator_policy_matches_calls() {
     let mut adoptions = world.network();
     adoptions.push(("entry".into(), world.interface(2, &elastic_ip)));
     adoptions.push(("nat".into(), instance("aws.NatGateway", &[("vpc", world::reference("net.vpc"))])));
-    let limit = Limit::to(&of_administrator(&spec(&world)));
+    let limit = Limit::to(&of_administrator(&spec(&world), &Default::default()));
     world.provider.claim_cluster(&world.cluster, world.uid.clone()).await.expect("claimed");
     world.provider.ensure_manager_role(&spec(&world)).await.expect("ready");
-    assert_eq!(asked_for(), allowed(&of_administrator(&spec(&world))));
+    assert_eq!(asked_for(), allowed(&of_administrator(&spec(&world), &Default::default())));
     drop(limit);
     let web = world.load_balancer("ab", r#"[{"port": 80, "target_port": 8080}]"#);
     let policy = operator_policy(&world, adoptions.iter().chain([&("web".into(), Arc::clone(&web))]));
@@ -243,7 +243,7 @@ async fn operator_policy_matches_calls() {
     Arc::make_mut(&mut request.machine).properties.insert("key".to_owned(), world.cluster.as_str().into());
     by_hand(&format!("ec2.create_key_pair(KeyName='{}')", world.cluster));
     world.provider.check_machines(&spec(&world), &[request]).await.expect("it can be created");
-    assert_eq!(world.provider.check_new_cluster(&spec(&world)).await, [""; 0]);
+    assert_eq!(world.provider.warnings(&spec(&world), None).await, [""; 0]);
     let volume = life_of_a_member(&world, "managers.m1").await;
     let machine = world.provider.list(&world.uid, &[]).await.expect("listed").machines.remove(0);
     world.provider.output(&machine.id).await.expect("read");
